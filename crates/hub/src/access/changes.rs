@@ -71,9 +71,14 @@ impl Reader<'_> {
         changes: &mut std::vec::IntoIter<Change>,
     ) -> Result<Option<(String, VisibleObject)>, StoreError> {
         loop {
-            if let Some(item) = self.take_next_visible_addition(changes)? {
-                return Ok(Some(item));
+            for change in changes.by_ref() {
+                if self.covers_format(&change.record)
+                    && let Some(object) = self.find_visible_addition(&change)?
+                {
+                    return Ok(Some((self.access.catalog.encode_cursor(change.cursor)?, object)));
+                }
             }
+
             if self.is_cancelled() {
                 return Ok(None);
             }
@@ -81,21 +86,6 @@ impl Reader<'_> {
             let Some(page) = feed.next() else { return Ok(None) };
             *changes = page?.items.into_iter();
         }
-    }
-
-    /// Consumes changes up to the first that adds a visible object. Returns the cursor after it, and the object.
-    fn take_next_visible_addition(
-        &self,
-        changes: &mut std::vec::IntoIter<Change>,
-    ) -> Result<Option<(String, VisibleObject)>, StoreError> {
-        for change in changes {
-            if self.covers_format(&change.record)
-                && let Some(object) = self.find_visible_addition(&change)?
-            {
-                return Ok(Some((self.access.catalog.encode_cursor(change.cursor)?, object)));
-            }
-        }
-        Ok(None)
     }
 
     /// Up to `limit` visible objects, the most recently stored first. Only the last few thousand changes are searched.

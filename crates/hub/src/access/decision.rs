@@ -43,17 +43,7 @@ impl AccessDecider<'_> {
     /// Asks policy about each marking in an object. `None` if the object's top-level unit, and so all of it, is hidden.
     pub(super) fn decide_grant(&self, handle: &ObjectHandle, profile: Arc<ObjectProfile>) -> Option<ReadGrant> {
         let context = self.build_object_context(handle, &profile)?;
-        let verdict = self.decide_access_per_marking_class(handle, &profile, &context);
-        ReadGrant::from_verdict(profile, verdict)
-    }
 
-    /// Decides for each marking class of an object whether it is shown, and with which redactions.
-    fn decide_access_per_marking_class(
-        &self,
-        handle: &ObjectHandle,
-        profile: &ObjectProfile,
-        context: &DecisionContext,
-    ) -> ClassVerdicts {
         let mut boundary = self.boundary;
         if handle.origin == self.log.me {
             boundary = boundary.map(TransferBoundary::cap_bridge_at_tlp_green);
@@ -61,15 +51,16 @@ impl AccessDecider<'_> {
 
         let mut verdict = ClassVerdicts::with_capacity(profile.summary.classes.len());
         for class in &profile.summary.classes {
-            let mut permit = self.decide_with_default_pap(class, profile.default_pap, context);
+            let mut permit = self.decide_with_default_pap(class, profile.default_pap, &context);
             // A transfer has fixed limits, which no policy can widen.
             if let Some(boundary) = boundary {
                 permit =
-                    permit.filter(|obligations| boundary.allows_transfer(class, obligations, &self.client, context));
+                    permit.filter(|obligations| boundary.allows_transfer(class, obligations, &self.client, &context));
             }
             verdict.push(permit);
         }
-        verdict
+
+        ReadGrant::from_verdict(profile, verdict)
     }
 
     /// What policy needs to know about an object besides its markings. `None` if the roster lacks its origin or this hub.
@@ -172,7 +163,13 @@ impl AccessDecider<'_> {
         context: &DecisionContext,
     ) -> Option<BTreeSet<Obligation>> {
         // The answer can change when an embargo ends or the retention runs out, so cached results must expire by then.
-        self.shorten_cache_expiry(class, context.now);
+        for deadline in [class.not_before, class.destroy_by] {
+            if let Some(deadline) = deadline
+                && deadline > context.now
+            {
+                self.expires.fetch_min(deadline.0, Ordering::Relaxed);
+            }
+        }
 
         // Two limits hold whatever policy says: TLP:RED must be asked for explicitly, and the output must accept
         // such parts.
@@ -181,9 +178,14 @@ impl AccessDecider<'_> {
             return None;
         }
 
-        // Ask for the permit that every reader needs.
+        // Ask for the permit that every reader needs. A person only reads; a system acts on what it fetches and passes it on.
         let client = &self.client;
-        let input = self.build_policy_input(class, surface, context);
+        let input = match (client.kind, surface) {
+            (ClientKind::Person, ExportSurface::Misp) => {
+                DecisionInput::serve(class.clone(), client.clone(), context.clone())
+            }
+            _ => DecisionInput::export(class.clone(), client.clone(), surface, context.clone()),
+        };
         let mut obligations = self.evaluate_policy(&input)?;
 
         // Training and AI assistants each need a further permit, whose redactions apply too.
@@ -197,31 +199,6 @@ impl AccessDecider<'_> {
         }
 
         Some(obligations)
-    }
-
-    /// Brings the expiry of cached results forward to the next deadline of a class.
-    fn shorten_cache_expiry(&self, class: &MarkingClass, now: UnixSeconds) {
-        for deadline in [class.not_before, class.destroy_by] {
-            if let Some(deadline) = deadline
-                && deadline > now
-            {
-                self.expires.fetch_min(deadline.0, Ordering::Relaxed);
-            }
-        }
-    }
-
-    /// Builds the question for policy. A person only reads; a system acts on what it fetches and passes it on.
-    fn build_policy_input(
-        &self,
-        class: &MarkingClass,
-        surface: ExportSurface,
-        context: &DecisionContext,
-    ) -> DecisionInput {
-        let client = self.client.clone();
-        match (client.kind, surface) {
-            (ClientKind::Person, ExportSurface::Misp) => DecisionInput::serve(class.clone(), client, context.clone()),
-            _ => DecisionInput::export(class.clone(), client, surface, context.clone()),
-        }
     }
 
     fn evaluate_policy(&self, input: &DecisionInput) -> Option<BTreeSet<Obligation>> {

@@ -222,7 +222,8 @@ impl ReadGrant {
     pub(super) fn index_victims(&self, view: &VerifiedView, schema: &dyn Schema) -> Option<VictimIndex> {
         let by_unit = self.compute_unit_class_indexes(view, schema)?;
         let victims = VictimUnits::of(schema, view, self.build_field_filter(view, schema, &by_unit)?);
-        VictimIndex::new(victims, view, &by_unit)
+        let classes = victims.units().map(|(number, _)| by_unit.get(number).copied()).collect::<Option<_>>()?;
+        Some(VictimIndex { victims, classes, size: count_units_and_values(view) })
     }
 
     /// Hides the victims outside `assets`. `None` if that hides the whole object.
@@ -340,11 +341,6 @@ impl Memo for VictimIndex {
 }
 
 impl VictimIndex {
-    pub(super) fn new(victims: VictimUnits, view: &VerifiedView, by_unit: &[usize]) -> Option<Self> {
-        let classes = victims.units().map(|(number, _)| by_unit.get(number).copied()).collect::<Option<_>>()?;
-        Some(Self { victims, classes, size: count_units_and_values(view) })
-    }
-
     pub(super) fn has_victim_in(&self, assets: &Assets) -> bool {
         self.victims.units().any(|(_, identifiers)| identifiers.iter().any(|value| assets.covers(value)))
     }

@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use cresset_policy::MarkingClass;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRecord;
 use serde::{Deserialize, Serialize};
 
 use super::grant::ReadGrant;
@@ -72,24 +71,15 @@ impl Reader<'_> {
         // A version that waits for review may have any number, and must not make later calls skip those below it.
         let newest = current.object.version.0;
         let compared = inherited.compared.max(version.0);
-        for later in self.list_decryptable_versions_after(&input.uuid, compared)? {
+        let mut decryptable = catalog.store.catalog.object_records(&input.uuid)?;
+        decryptable.retain(|copy| copy.data_key.is_some() && copy.object.version.0 > compared);
+        for later in BTreeSet::from_iter(decryptable.iter().map(|copy| copy.object.version)) {
             let raised = RaisedParts::from_later_versions(catalog, &source, &(later..=later), self.access.log.now())?
                 .without_assumed_markings();
             inherited.classes.extend(raised.inherited_markings(author_tlp).map(codec::encode));
         }
         inherited.compared = compared.max(newest);
         Ok(())
-    }
-
-    /// The versions of an object, above the given number, whose content this hub can still decrypt.
-    fn list_decryptable_versions_after(
-        &self,
-        uuid: &ObjectUuid,
-        after: u64,
-    ) -> Result<BTreeSet<ObjectVersion>, StoreError> {
-        let mut copies = self.access.catalog.store.catalog.object_records(uuid)?;
-        copies.retain(|copy| copy.data_key.is_some() && copy.object.version.0 > after);
-        Ok(copies.iter().map(|copy| copy.object.version).collect())
     }
 
     /// Whether an unpublished text about `input` may go to those who get `view` of its current version. The author saw the parts
@@ -117,41 +107,26 @@ impl Reader<'_> {
         }
 
         let now = self.access.log.now();
-        let inherited = self.collect_inherited_markings(&source, &current, author_tlp, stored_markings, now)?;
-        Ok(inherited.is_some_and(|markings| view_permits_quoting_all_parts(view, &markings, now)))
-    }
 
-    /// Collects the handling rules that a text inherits from the object that it was written about. For example, an
-    /// analyst quotes a TLP:GREEN address, and a later version makes that address TLP:RED. `source` is the version
-    /// that the author read, and `author_tlp` the strictest label that they could see. `None` if `stored_markings`
-    /// is damaged.
-    fn collect_inherited_markings(
-        &self,
-        source: &LineageSource,
-        current: &ObjectRecord,
-        author_tlp: Tlp,
-        stored_markings: Option<&InheritedMarkings>,
-        now: UnixSeconds,
-    ) -> Result<Option<Vec<MarkingClass>>, StoreError> {
-        // Find the parts that the later versions, as far as they are still stored, mark more strictly.
-        let catalog = &self.access.catalog;
-        let raised = RaisedParts::from_later_versions(catalog, source, &ALL_VERSIONS, now)?;
+        // Find the parts that the later versions, as far as they are still stored, mark more strictly. For example, an
+        // analyst quotes a TLP:GREEN address, and a later version makes that address TLP:RED.
+        let raised = RaisedParts::from_later_versions(catalog, &source, &ALL_VERSIONS, now)?;
         let mut inherited = Vec::from_iter(raised.inherited_markings(author_tlp).cloned());
 
         // Add what was recorded from versions that may be gone.
         if let Some(stored_markings) = stored_markings {
-            let Some(classes) = stored_markings.decode_classes() else { return Ok(None) };
+            let Some(classes) = stored_markings.decode_classes() else { return Ok(false) };
             inherited.extend(classes);
         }
 
         // If some versions cannot be compared, assume that the text may quote any part.
         if raised.has_gaps
-            && let Some(summary) = catalog.load_summary(current)?
+            && let Some(summary) = catalog.load_summary(&current)?
         {
             inherited.extend(summary.classes);
         }
 
-        Ok(Some(inherited))
+        Ok(view_permits_quoting_all_parts(view, &inherited, now))
     }
 
     /// When a version was news: when it was stored here or, if it came as history, when it was first released.

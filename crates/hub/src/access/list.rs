@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectRecord;
 
 use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
@@ -115,12 +114,19 @@ impl<'a> Reader<'a> {
     ) -> Result<Vec<ValueMatches<T>>, StoreError> {
         let any_of = values.concat();
         self.access.catalog.find_matches_per_value(values, limit, CandidateOrder::Uuid, |records, matcher| {
-            let mut handles = self.select_handles_in_reader_formats(records);
-            handles.retain(|handle| !known.contains(&handle.object.uuid));
+            let wanted =
+                records.into_iter().filter(|record| self.covers_format(record) && !known.contains(&record.object.uuid));
+            let handles = Vec::from_iter(wanted.map(ObjectHandle::from));
 
             let mut results = Vec::new();
-            for (handle, opened) in handles.iter().zip(self.open_small_objects(&handles)?) {
-                let Some(authorised) = self.reuse_or_open_matching(handle, opened, &any_of)? else { continue };
+            for (handle, mut opened) in handles.iter().zip(self.open_small_objects(&handles)?) {
+                // The batch skips an object that is large or shows TLP:RED.
+                if opened.is_none()
+                    && let Some(grant) = self.resolve_visibility(handle)?.grant()
+                {
+                    opened = self.open_matching_elements_unlogged(handle, grant, &any_of)?;
+                }
+                let Some(authorised) = opened else { continue };
 
                 let is_red = authorised.grant().strictest_tlp() == Tlp::Red;
                 let matches = match_view(authorised, matcher)?;
@@ -131,25 +137,6 @@ impl<'a> Reader<'a> {
             // `None` ends the search.
             if self.is_cancelled() { Ok(None) } else { Ok(Some(results)) }
         })
-    }
-
-    /// Handles for the records whose format this reader covers.
-    fn select_handles_in_reader_formats(&self, records: Vec<ObjectRecord>) -> Vec<ObjectHandle> {
-        records.into_iter().filter(|record| self.covers_format(record)).map(ObjectHandle::from).collect()
-    }
-
-    /// Returns `opened`, or opens an object that its batch skipped for being large or showing TLP:RED.
-    fn reuse_or_open_matching(
-        &self,
-        handle: &ObjectHandle,
-        opened: Option<AuthorisedView>,
-        any_of: &[SearchTerm],
-    ) -> Result<Option<AuthorisedView>, StoreError> {
-        if opened.is_some() {
-            return Ok(opened);
-        }
-        let Some(grant) = self.resolve_visibility(handle)?.grant() else { return Ok(None) };
-        self.open_matching_elements_unlogged(handle, grant, any_of)
     }
 
     /// The indexes of the matcher's `count` values that occur in the visible units.

@@ -360,7 +360,10 @@ impl<'a> Reader<'a> {
     ) -> Option<ReadGrant> {
         // Errors can be ignored here, because the later call to `open` reports them.
         let profile = self.access.new_profile(handle, summary).ok()?;
-        if is_small && let Some(grant) = self.decide_non_red_grant(handle, &profile) {
+        if is_small
+            && let Ok(Visibility::Visible(grant)) = self.decide_visibility(handle, profile.clone(), None)
+            && grant.strictest_tlp() != Tlp::Red
+        {
             return Some(grant);
         }
 
@@ -368,12 +371,6 @@ impl<'a> Reader<'a> {
             self.access.cache.insert(&profile);
         }
         None
-    }
-
-    /// The grant for an object. `None` if it is hidden, shows TLP:RED, or the store fails.
-    fn decide_non_red_grant(&self, handle: &ObjectHandle, profile: &Arc<ObjectProfile>) -> Option<ReadGrant> {
-        let visibility = self.decide_visibility(handle, profile.clone(), None).ok()?;
-        visibility.grant().filter(|grant| grant.strictest_tlp() != Tlp::Red)
     }
 }
 

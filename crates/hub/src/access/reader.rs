@@ -228,7 +228,7 @@ impl Reader<'_> {
     /// Records that the principal gets `count` entries of a list that it has not read object by object.
     pub fn record_bulk_read(&self, count: usize) {
         if self.is_served {
-            self.recorder.add_unnamed_entries(count as u64);
+            self.recorder.tally.lock().unnamed_entries += count as u64;
         }
     }
 
@@ -349,10 +349,6 @@ impl ReadRecorder {
         if tally.objects.len() >= OBJECTS_PER_RECORD {
             self.submit(Activity::Reads(tally.objects.drain().collect()));
         }
-    }
-
-    fn add_unnamed_entries(&self, count: u64) {
-        self.tally.lock().unnamed_entries += count;
     }
 
     fn submit(&self, activity: Activity) {

@@ -1,7 +1,6 @@
 //! Lists visible objects by the time they were stored.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 use cresset_interop::alert::{MESSAGE_MEDIA_TYPE, Message, MessageKind};
 use cresset_interop::stix::STIX_MEDIA_TYPE;
@@ -93,37 +92,25 @@ impl Reader<'_> {
             && let Some(records) = scan.next_batch(expected.clamp(BATCH_MIN, BATCH_MAX))?
         {
             let handles = self.select_timeline_candidates(&search, records);
-            if self.visit_timeline_batch(&search, handles, &mut visit)?.is_break() {
-                break;
+
+            // Read ahead for the whole batch: the small objects if there are terms to confirm, or else only the summaries.
+            let (small_views, _prefetch) = if search.has_terms() {
+                (self.open_small_objects(&handles)?, None)
+            } else {
+                let uuids = Vec::from_iter(handles.iter().map(|handle| handle.object.uuid));
+                (Vec::new(), Some(self.access.prefetch_current_versions(&uuids)))
+            };
+
+            let mut small_views = small_views.into_iter();
+            for handle in handles {
+                let opened = small_views.next().flatten();
+                let Some((object, view)) = self.match_candidate(&search, handle, opened)? else { continue };
+                if visit(object, view)?.is_break() {
+                    return Ok(());
+                }
             }
         }
         Ok(())
-    }
-
-    /// Visits the matches among one batch of candidates, until `visit` breaks.
-    fn visit_timeline_batch(
-        &self,
-        search: &TimelineSearch<'_>,
-        handles: Vec<ObjectHandle>,
-        visit: &mut dyn FnMut(VisibleObject, Option<AuthorisedView>) -> ScanStep,
-    ) -> ScanStep {
-        // Read ahead for the whole batch: the small objects if there are terms to confirm, or else only the summaries.
-        let (small_views, _prefetch) = if search.has_terms() {
-            (self.open_small_objects(&handles)?, None)
-        } else {
-            let uuids = Vec::from_iter(handles.iter().map(|handle| handle.object.uuid));
-            (Vec::new(), Some(self.access.prefetch_current_versions(&uuids)))
-        };
-
-        let mut small_views = small_views.into_iter();
-        for handle in handles {
-            let opened = small_views.next().flatten();
-            let Some((object, view)) = self.match_candidate(search, handle, opened)? else { continue };
-            if visit(object, view)?.is_break() {
-                return Ok(ControlFlow::Break(()));
-            }
-        }
-        Ok(ControlFlow::Continue(()))
     }
 
     /// Checks an object that the search index has suggested, since the index knows nothing about access rights.
@@ -218,63 +205,34 @@ impl Reader<'_> {
         search: &TimelineSearch<'_>,
         handle: &ObjectHandle,
         grant: &ReadGrant,
-        opened: Option<AuthorisedView>,
+        mut opened: Option<AuthorisedView>,
     ) -> Result<Option<AuthorisedView>, StoreError> {
-        let opened = match opened {
-            None => self.open_smallest_matching_part(search, handle, grant)?,
-            opened => opened,
-        };
-        Ok(opened.map(|authorised| self.truncate_if_leading_units_match(search, authorised)))
-    }
-
-    /// Opens only the beginning of an object if that is enough to match, and otherwise all that the search needs.
-    fn open_smallest_matching_part(
-        &self,
-        search: &TimelineSearch<'_>,
-        handle: &ObjectHandle,
-        grant: &ReadGrant,
-    ) -> Result<Option<AuthorisedView>, StoreError> {
-        if search.may_search_leading_units_only(handle)
-            && let Some(beginning) = self.open_leading_units_unlogged(handle, grant)?
-            && self.leading_units_match_all_terms(search, &beginning)
-        {
-            return Ok(Some(beginning));
+        let tries_beginning = search.may_search_leading_units_only(handle);
+        if opened.is_none() && tries_beginning {
+            opened = self.open_leading_units_unlogged(handle, grant)?;
+            opened = opened.filter(|beginning| self.leading_units_match_all_terms(search, beginning));
         }
-        self.open_whole_or_matching(search, handle, grant)
-    }
 
-    /// Cuts a long view as if only its beginning had been opened. Otherwise differences in ranks and snippets would
-    /// tell the reader whether anything is hidden.
-    fn truncate_if_leading_units_match(
-        &self,
-        search: &TimelineSearch<'_>,
-        authorised: AuthorisedView,
-    ) -> AuthorisedView {
+        // Otherwise open the whole object if the query asks for that, or else only the elements that have a term.
+        if opened.is_none() {
+            let needs_whole =
+                search.timeline.whole_units_max.is_some_and(|max| handle.units <= max || !grant.shows_all_unchanged());
+            opened = if needs_whole {
+                self.open_without_access_log(handle, grant.clone())?
+            } else {
+                self.open_matching_elements_unlogged(handle, grant.clone(), &search.any_of)?
+            };
+        }
+        let Some(authorised) = opened else { return Ok(None) };
+
+        // Cut a long view as if only its beginning had been opened. Otherwise differences in ranks and snippets would
+        // tell the reader whether anything is hidden.
         let is_long = authorised.view().units().len() > BEGINNING_UNITS;
-        if search.may_search_leading_units_only(authorised.handle())
-            && is_long
-            && self.leading_units_match_all_terms(search, &authorised)
-        {
+        if tries_beginning && is_long && self.leading_units_match_all_terms(search, &authorised) {
             let schema = self.access.schema_of(authorised.view());
-            return authorised.truncate_to_leading_units(schema);
+            return Ok(Some(authorised.truncate_to_leading_units(schema)));
         }
-        authorised
-    }
-
-    /// Opens the whole object if the query asks for that, and otherwise only the elements that have a term.
-    fn open_whole_or_matching(
-        &self,
-        search: &TimelineSearch<'_>,
-        handle: &ObjectHandle,
-        grant: &ReadGrant,
-    ) -> Result<Option<AuthorisedView>, StoreError> {
-        let needs_whole =
-            search.timeline.whole_units_max.is_some_and(|max| handle.units <= max || !grant.shows_all_unchanged());
-        if needs_whole {
-            self.open_without_access_log(handle, grant.clone())
-        } else {
-            self.open_matching_elements_unlogged(handle, grant.clone(), &search.any_of)
-        }
+        Ok(Some(authorised))
     }
 
     /// Whether the visible units match every group of terms, in an object that counts for this search.

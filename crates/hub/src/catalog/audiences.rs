@@ -39,18 +39,8 @@ pub(super) fn find_view_key_holders(store: &Store, view: &ObjectRef) -> Result<B
     }
 
     // Only key grants recovered as envelopes are indexed. A grant from the backup is in the log, at most a day before the view.
-    find_members_in_log(store, log, audience, view.index)
-}
-
-/// Searches a log for the key grant of an audience, and returns its members. Empty if there is none `before` that leaf.
-fn find_members_in_log(
-    store: &Store,
-    log: &LogId,
-    audience: &AudienceId,
-    before: LeafIndex,
-) -> Result<BTreeSet<HubId>, StoreError> {
     // Read backwards, page by page, until the start of the log or a gap in it.
-    let mut end = before.0;
+    let mut end = view.index.0;
     while end > 0 {
         let start = end.saturating_sub(ENTRIES_PER_READ);
         let entries = match store.logs.entries(log, start..end) {
@@ -59,31 +49,18 @@ fn find_members_in_log(
         };
 
         for (index, _) in (start..).zip(entries).filter(|(_, entry)| entry.leaf.kind == LeafKind::KeyGrant) {
-            if let Some(members) = read_and_cache_granted_members(store, log, LeafIndex(index), audience)? {
-                return Ok(members);
+            if let Some(opening) = store.logs.opening(log, LeafIndex(index))?
+                && let Ok(grant) = codec::decode::<KeyGrantShare>(&opening.share, KeyGrantShare::BYTES_MAX)
+                && grant.audience == *audience
+            {
+                // Save the next caller the search.
+                if !store.is_read_only() {
+                    record_key_grant(store, log, &opening.share)?;
+                }
+                return Ok(grant.members.into_iter().collect());
             }
         }
         end = start;
     }
     Ok(BTreeSet::new())
-}
-
-/// The members that the key grant at `index` names, if it is the grant for `audience`.
-fn read_and_cache_granted_members(
-    store: &Store,
-    log: &LogId,
-    index: LeafIndex,
-    audience: &AudienceId,
-) -> Result<Option<BTreeSet<HubId>>, StoreError> {
-    let Some(opening) = store.logs.opening(log, index)? else { return Ok(None) };
-    let Ok(grant) = codec::decode::<KeyGrantShare>(&opening.share, KeyGrantShare::BYTES_MAX) else { return Ok(None) };
-    if grant.audience != *audience {
-        return Ok(None);
-    }
-
-    // Save the next caller the search.
-    if !store.is_read_only() {
-        record_key_grant(store, log, &opening.share)?;
-    }
-    Ok(Some(grant.members.into_iter().collect()))
 }

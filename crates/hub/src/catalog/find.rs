@@ -110,44 +110,24 @@ impl<'t> TermMatcher<'t> {
         }
 
         // Terms without a lookup table are tested one by one.
-        let mut numbers = self.match_terms_without_lookup_table(schema, unit, &observables);
+        let matching = self.others.iter().filter(|(_, term)| unit_has_term(schema, unit, &observables, term));
+        let mut numbers: BTreeSet<usize> = matching.map(|(number, _)| *number).collect();
 
         // Then the values, tags, phrases and topics, each only if the search has any.
         numbers.append(&mut self.match_observables(observables));
         if unit.kind == UnitKind::Tag && !self.by_tag.is_empty() {
-            self.add_tag_matches(schema, unit, &mut numbers);
+            let tags = texts(schema, unit, FieldRoles::LABEL);
+            numbers.extend(tags.filter_map(|tag| self.by_tag.get(&tag.trim().to_lowercase())).flatten());
         }
         if !self.phrases.is_empty() || !self.headlines.is_empty() {
             self.add_passage_matches(schema, unit, &mut numbers);
         }
         if !self.by_topic.is_empty() {
-            self.add_topic_matches(schema, unit, &mut numbers);
+            let topics = searched_topics(schema, unit);
+            numbers.extend(topics.iter().filter_map(|topic| self.by_topic.get(topic.key())).flatten());
         }
 
         numbers
-    }
-
-    /// The indexes of the search values without a lookup table that a unit has.
-    fn match_terms_without_lookup_table(
-        &self,
-        schema: &dyn Schema,
-        unit: &Unit,
-        observables: &[Observable],
-    ) -> BTreeSet<usize> {
-        let matching = self.others.iter().filter(|(_, term)| unit_has_term(schema, unit, observables, term));
-        matching.map(|(number, _)| *number).collect()
-    }
-
-    /// Adds the search values that name this tag, in any case.
-    fn add_tag_matches(&self, schema: &dyn Schema, unit: &Unit, numbers: &mut BTreeSet<usize>) {
-        let tags = texts(schema, unit, FieldRoles::LABEL);
-        numbers.extend(tags.filter_map(|tag| self.by_tag.get(&tag.trim().to_lowercase())).flatten());
-    }
-
-    /// Adds the search values that name one of the unit's topics.
-    fn add_topic_matches(&self, schema: &dyn Schema, unit: &Unit, numbers: &mut BTreeSet<usize>) {
-        let topics = searched_topics(schema, unit);
-        numbers.extend(topics.iter().filter_map(|topic| self.by_topic.get(topic.key())).flatten());
     }
 
     fn add_passage_matches(&self, schema: &dyn Schema, unit: &Unit, numbers: &mut BTreeSet<usize>) {
@@ -296,28 +276,22 @@ impl Catalog {
         order: CandidateOrder,
         after: Option<SortKey>,
     ) -> Result<SortedRecords<'_>, StoreError> {
-        let query = Query { terms: vec![terms], ..Query::default() };
-        match order {
-            CandidateOrder::Uuid => Ok(self.scan_in_uuid_order(query, after)),
-            CandidateOrder::NewestFirst => self.scan_newest_first(&query, after),
+        let mut query = Query { terms: vec![terms], ..Query::default() };
+
+        // A scan is in UUID order already, so it can resume at the last object and skip that one.
+        if order == CandidateOrder::Uuid {
+            let last_uuid = after.map(|(_, uuid)| uuid);
+            query.uuids = last_uuid.unwrap_or(*query.uuids.start())..=*query.uuids.end();
+            return Ok(Box::new(self.scan(&query).filter_map(move |result| match result {
+                Ok(record) if Some(record.object.uuid) == last_uuid => None,
+                Ok(record) => Some(Ok((newest_first_sort_key(&record), record))),
+                Err(error) => Some(Err(error)),
+            })));
         }
-    }
 
-    /// A scan is in UUID order already, so it can resume at the last object and skip that one.
-    fn scan_in_uuid_order(&self, mut query: Query, after: Option<SortKey>) -> SortedRecords<'_> {
-        let last_uuid = after.map(|(_, uuid)| uuid);
-        query.uuids = last_uuid.unwrap_or(*query.uuids.start())..=*query.uuids.end();
-        Box::new(self.scan(&query).filter_map(move |result| match result {
-            Ok(record) if Some(record.object.uuid) == last_uuid => None,
-            Ok(record) => Some(Ok((newest_first_sort_key(&record), record))),
-            Err(error) => Some(Err(error)),
-        }))
-    }
-
-    /// Sorts only the keys of the matches, and loads each record when the caller gets to it.
-    fn scan_newest_first(&self, query: &Query, after: Option<SortKey>) -> Result<SortedRecords<'_>, StoreError> {
+        // Sort only the keys of the matches, and load each record when the caller gets to it.
         let mut keys = Vec::new();
-        for record in self.scan(query) {
+        for record in self.scan(&query) {
             keys.push(newest_first_sort_key(&record?));
         }
         keys.retain(|key| Some(*key) > after);

@@ -84,7 +84,7 @@ impl Catalog {
         let graph = self.index_stix_links(identity, units, &mut entry)?;
         let mut terms = TermCollector::new(self.hasher()?, schema, identity, entry);
         units.iter().for_each(|unit| terms.add_unit(&unit));
-        Ok(ObjectIndexData { title, summary, entry: terms.finish(), graph })
+        Ok(ObjectIndexData { title, summary, entry: terms.entry, graph })
     }
 
     /// Rebuilds the catalog entry of a stored version. Returns `false` if the version is unreadable.
@@ -142,11 +142,19 @@ impl Catalog {
         while let Some(start) = next_uuid.take() {
             for uuid in self.store.catalog.unindexed(&start, BATCH)? {
                 if objects == 0 || last_logged.elapsed() >= PROGRESS_PERIOD {
-                    log_indexing_progress(objects);
+                    tracing::info!(
+                        done = objects,
+                        "indexing stored objects: searches are complete, but slow until this ends"
+                    );
                     last_logged = Instant::now();
                 }
 
-                self.index_versions(&uuid).await?;
+                // Yield after each version, so that shutdown can cancel the task.
+                for record in self.store.catalog.object_records(&uuid)? {
+                    cresset_tasks::block_in_place(|| self.index_version_if_unindexed(&record))?;
+                    tokio::task::yield_now().await;
+                }
+
                 objects += 1;
 
                 // The next batch starts just after this object.
@@ -161,15 +169,6 @@ impl Catalog {
         Ok(())
     }
 
-    /// Indexes the versions of one object, and yields after each so that shutdown can cancel the task.
-    async fn index_versions(&self, uuid: &ObjectUuid) -> Result<(), StoreError> {
-        for record in self.store.catalog.object_records(uuid)? {
-            cresset_tasks::block_in_place(|| self.index_version_if_unindexed(&record))?;
-            tokio::task::yield_now().await;
-        }
-        Ok(())
-    }
-
     /// Indexes a version if needed. An unreadable one stays unindexed, because its key or content may be restored later.
     fn index_version_if_unindexed(&self, record: &ObjectRecord) -> Result<(), StoreError> {
         let Some(details) = self.store.catalog.details(record)? else { return Ok(()) };
@@ -178,10 +177,6 @@ impl Catalog {
         }
         self.reindex(record).map(drop)
     }
-}
-
-fn log_indexing_progress(objects: u64) {
-    tracing::info!(done = objects, "indexing stored objects: searches are complete, but slow until this ends");
 }
 
 pub(super) fn increment_uuid(uuid: &ObjectUuid) -> Option<ObjectUuid> {
@@ -229,24 +224,12 @@ impl<'a> TermCollector<'a> {
     /// Adds the index terms of one unit: its words, month and TLP, and then its tag names or its type, UUID and
     /// values.
     pub(super) fn add_unit(&mut self, unit: &Unit) {
-        self.entry.begin_unit();
-        if is_object_metadata_inside_element(self.schema, unit) {
-            self.entry.add_common(self.hasher.object_metadata_index_term());
-        }
-        self.words.add_unit(unit, &mut self.entry);
-        self.add_month_and_tlp(unit);
-
-        if unit.kind == UnitKind::Tag {
-            self.add_tag_names(unit);
-        } else {
-            self.add_type_and_uuid(unit);
-            self.add_values(unit);
-        }
-    }
-
-    /// Adds the month and the TLP of a unit, unless an earlier unit had the same.
-    fn add_month_and_tlp(&mut self, unit: &Unit) {
         let Self { hasher, schema, entry, .. } = self;
+        entry.begin_unit();
+        if is_object_metadata_inside_element(*schema, unit) {
+            entry.add_common(hasher.object_metadata_index_term());
+        }
+        self.words.add_unit(unit, entry);
 
         // Which date counts depends on what a reader sees, so each is indexed.
         if let Some(month) = StatedDates::of_unit_in(*schema, unit).reported().map(Month::from_unix_seconds)
@@ -257,17 +240,13 @@ impl<'a> TermCollector<'a> {
         if self.tlps.insert(unit.marking.tlp) {
             entry.add_common(hasher.hash_tlp(unit.marking.tlp));
         }
-    }
 
-    fn add_tag_names(&mut self, unit: &Unit) {
-        for name in texts(self.schema, unit, FieldRoles::LABEL) {
-            self.entry.add_common(self.hasher.hash_name(TAG, &name));
+        if unit.kind == UnitKind::Tag {
+            for name in texts(*schema, unit, FieldRoles::LABEL) {
+                entry.add_common(hasher.hash_name(TAG, &name));
+            }
+            return;
         }
-    }
-
-    /// Adds the terms that identify a unit.
-    fn add_type_and_uuid(&mut self, unit: &Unit) {
-        let Self { hasher, entry, .. } = self;
 
         // Most units repeat a type, so each type is hashed only once.
         if unit.kind != UnitKind::Container && !self.types.contains(&unit.type_name) {
@@ -277,11 +256,6 @@ impl<'a> TermCollector<'a> {
         if let Some(uuid) = &unit.uuid {
             entry.add(hasher.hash_element_uuid(&uuid.0));
         }
-    }
-
-    /// Adds the values that a unit contains or mentions.
-    fn add_values(&mut self, unit: &Unit) {
-        let Self { hasher, schema, entry, .. } = self;
 
         // A URL percent-encodes `É` and `é` differently, and a search compares them in lower case.
         let non_ascii = values_in(*schema, unit).filter(|value| !value.is_ascii());
@@ -289,10 +263,6 @@ impl<'a> TermCollector<'a> {
         for observable in of_unit_in(*schema, unit).into_iter().chain(lower_case).chain(mentioned_in(*schema, unit)) {
             entry.add(hasher.hash_observable_index_key(&observable.index_key()));
         }
-    }
-
-    pub(super) fn finish(self) -> CatalogEntry {
-        self.entry
     }
 }
 

@@ -69,11 +69,7 @@ impl Catalog {
         {
             return Ok(sources.iter().map(|source| (source.uuid, source.version)).collect());
         }
-        self.load_disclosed_inputs(object)
-    }
 
-    /// The versions that an object's log entry names as its parents.
-    fn load_disclosed_inputs(&self, object: &ObjectRef) -> Result<BTreeSet<(ObjectUuid, ObjectVersion)>, StoreError> {
         let opening = self.store.logs.opening(&object.log, object.index)?;
         let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
         // An imported object's parent is only its own entry in the partner's log, which does not count as an input.

@@ -78,11 +78,6 @@ impl fmt::Display for TransferOrigin {
 }
 
 impl TransferOrigin {
-    /// An origin of which only the importing hub's country is known.
-    fn new_unverified(through: String) -> Self {
-        Self { partner: None, country: None, through, verified: false, passed_on: false }
-    }
-
     /// A short label such as `FI in north`. That of an anonymous object names no country.
     fn into_label(self, is_anonymous: bool) -> String {
         let country = if is_anonymous { None } else { self.country };
@@ -111,7 +106,15 @@ impl Catalog {
             Ok(Some(verified)) => verified,
             Err(OriginVerificationError::Store(error)) => return Err(error),
             // Nothing that an invalid proof claims is shown.
-            Ok(None) | Err(_) => return Ok(Some(TransferOrigin::new_unverified(through))),
+            Ok(None) | Err(_) => {
+                return Ok(Some(TransferOrigin {
+                    partner: None,
+                    country: None,
+                    through,
+                    verified: false,
+                    passed_on: false,
+                }));
+            }
         };
 
         let country = if share.marking.strip_attribution { None } else { Some(origin.country.to_string()) };

@@ -22,43 +22,9 @@ pub(super) const SMALL_BYTES_MAX: u64 = 16 << 10;
 /// Verifying a shorter view costs less than fetching its summary.
 const RECORDED_BYTES_MIN: u64 = 4 << 10;
 
-/// Reads a view that is in memory as a whole.
-fn read_buffered_view(
-    catalog: &Catalog,
-    stored: &[u8],
-    verified: Option<VerificationRecord>,
-) -> Result<VerifiedView, StoredViewError> {
-    match verified {
-        Some(VerificationRecord::Small) => read_small_view(stored),
-        _ => read_with_recorded_digest(catalog, stored, || to_recorded_digest(verified)),
-    }
-}
-
-/// Reads a view whose payload is fetched from the store for each pass.
-fn read_streamed_view(
-    catalog: &Catalog,
-    object: &ObjectRef,
-    share: &PublishShare,
-    verified: Option<VerificationRecord>,
-) -> Result<VerifiedView, StoredViewError> {
-    let reopen_payload = || match catalog.store.objects.read_payload(object).map_err(io::Error::other)? {
-        Some(stored) => split_share_and_payload(stored).map(|(_, payload)| payload).map_err(io::Error::other),
-        None => Err(io::ErrorKind::NotFound.into()),
-    };
-    Ok(catalog.proven.read_recorded(reopen_payload, share, || to_recorded_digest(verified))?)
-}
-
-/// The digest of the bytes that were verified before, if it was recorded.
-fn to_recorded_digest(verified: Option<VerificationRecord>) -> Option<ViewDigest> {
-    match verified? {
-        VerificationRecord::Digest(digest) => Some(digest),
-        VerificationRecord::Small => None,
-    }
-}
-
 /// [`Catalog::open`] for bytes in memory.
 pub fn open_from_bytes(catalog: &Catalog, stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
-    read_with_recorded_digest(catalog, stored, || None)
+    read_with_recorded_digest(catalog, stored, None)
 }
 
 pub(super) fn read_small_view(stored: &[u8]) -> Result<VerifiedView, StoredViewError> {
@@ -70,11 +36,11 @@ pub(super) fn read_small_view(stored: &[u8]) -> Result<VerifiedView, StoredViewE
 fn read_with_recorded_digest(
     catalog: &Catalog,
     stored: &[u8],
-    recorded: impl FnOnce() -> Option<ViewDigest>,
+    recorded: Option<ViewDigest>,
 ) -> Result<VerifiedView, StoredViewError> {
     let (share, start, length) = parse_front(stored).ok_or(StoredViewError::Shape)?;
     let payload = || Ok(stored.get(start..).unwrap_or_default().take(length));
-    Ok(catalog.proven.read_recorded(payload, &PublishShare::from_bytes(share)?, recorded)?)
+    Ok(catalog.proven.read_recorded(payload, &PublishShare::from_bytes(share)?, || recorded)?)
 }
 
 /// The verification result stored with the view. If it is unreadable, the view is verified again.
@@ -142,15 +108,27 @@ impl Catalog {
         let length = stored.len();
         let verified = if length >= RECORDED_BYTES_MIN { load_verification_record(self, object) } else { None };
 
+        let digest = match verified {
+            Some(VerificationRecord::Digest(digest)) => Some(digest),
+            _ => None,
+        };
+
         // A short payload is decrypted as a whole, and need not be fetched again for each pass.
         let start = stored.fill_buf().map_err(StoreError::of_stream)?;
         if start.len() as u64 == length {
-            return read_buffered_view(self, start, verified).map(Some);
+            return match verified {
+                Some(VerificationRecord::Small) => read_small_view(start).map(Some),
+                _ => read_with_recorded_digest(self, start, digest).map(Some),
+            };
         }
 
         // A long one is streamed from the store once for each pass.
         let (share, _) = split_share_and_payload(stored)?;
-        read_streamed_view(self, object, &share, verified).map(Some)
+        let reopen_payload = || match self.store.objects.read_payload(object).map_err(io::Error::other)? {
+            Some(stored) => split_share_and_payload(stored).map(|(_, payload)| payload).map_err(io::Error::other),
+            None => Err(io::ErrorKind::NotFound.into()),
+        };
+        Ok(Some(self.proven.read_recorded(reopen_payload, &share, || digest)?))
     }
 
     /// Like [`Catalog::open`], but `None` also if the version is erased, lost or damaged: one such object must not stop a list.

@@ -228,40 +228,28 @@ impl TagCollector {
     }
 }
 
-/// What a list shows of an object, each with the class of its unit.
-#[derive(Default)]
-struct ListedParts {
-    tags: TagCollector,
-    title_class: Option<usize>,
-    authorship: Authorship,
-    names_pap_amber: bool,
-}
-
-impl ListedParts {
-    fn add_unit(&mut self, schema: &dyn Schema, unit: &Unit, class: usize) {
-        self.names_pap_amber = self.names_pap_amber || unit_states_pap_amber(unit);
-        self.authorship.add_unit(schema, unit, class);
-        if unit.kind == UnitKind::Tag {
-            self.tags.add_tag_unit(schema, unit, class);
-        }
-
-        let may_have_title = matches!(unit.kind, UnitKind::Container | UnitKind::Other);
-        if self.title_class.is_none() && may_have_title && texts(schema, unit, FieldRoles::TITLE).next().is_some() {
-            self.title_class = Some(class);
-        }
-    }
-}
-
 impl CatalogSummary {
     /// Summarises an object. `None` if its top-level (container) unit is missing.
     pub(crate) fn from_units(units: &Units, schema: &dyn Schema) -> Option<Self> {
         // While classifying, note the classes of the title, tags and creator, so that lists can apply policy to them.
         let victims = Victims::of_in(schema, units);
-        let mut parts = ListedParts::default();
-        let add_unit = |unit: &Unit, class| parts.add_unit(schema, unit, class);
+        let mut tags = TagCollector::default();
+        let mut title_class = None;
+        let mut authorship = Authorship::default();
+        let mut names_pap_amber = false;
+        let add_unit = |unit: &Unit, class| {
+            names_pap_amber = names_pap_amber || unit_states_pap_amber(unit);
+            authorship.add_unit(schema, unit, class);
+            if unit.kind == UnitKind::Tag {
+                tags.add_tag_unit(schema, unit, class);
+            }
+            let may_have_title = matches!(unit.kind, UnitKind::Container | UnitKind::Other);
+            if title_class.is_none() && may_have_title && texts(schema, unit, FieldRoles::TITLE).next().is_some() {
+                title_class = Some(class);
+            }
+        };
         let UnitClassification { classes, container, .. } =
             UnitClassification::classify_and_visit(units, schema, &victims, add_unit)?;
-        let ListedParts { tags, title_class, authorship, names_pap_amber } = parts;
 
         Some(Self {
             title: extract_short_title(schema, units),

@@ -281,23 +281,15 @@ impl<'a> WordCollector<'a> {
 
         // Most units are values without any text.
         if has_text {
-            self.add_topics(unit, entry);
-        }
-        self.add_sectors(unit, entry);
-    }
-
-    /// Adds the topics that no earlier unit had.
-    fn add_topics(&mut self, unit: &Unit, entry: &mut CatalogEntry) {
-        for topic in searched_topics(self.schema, unit) {
-            if !self.topics.contains(&topic) {
-                entry.add_common(self.hasher.hash_topic(&topic));
-                self.topics.insert(topic);
+            for topic in searched_topics(self.schema, unit) {
+                if !self.topics.contains(&topic) {
+                    entry.add_common(self.hasher.hash_topic(&topic));
+                    self.topics.insert(topic);
+                }
             }
         }
-    }
 
-    /// Adds the object's sectors, if this unit names a new one.
-    fn add_sectors(&mut self, unit: &Unit, entry: &mut CatalogEntry) {
+        // Add the object's sectors, if this unit names a new one.
         let sectors_before = self.sectors;
         self.sectors.add_unit(self.schema, unit);
         if self.sectors != sectors_before {

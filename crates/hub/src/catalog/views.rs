@@ -121,32 +121,23 @@ impl Catalog {
         let release = opening.and_then(|opening| ReleaseShare::decode(&opening.share).ok());
         let count = release.as_ref().map_or(0, |release| u64::from(release.views));
         if count > 0 {
-            return self.load_views_with_recipients(object, count);
+            // Views and sorted recipient groups are in the same order. If the decision table is lost, the views name nobody.
+            let table = load_release_table_at(self, object)?;
+            let mut groups = Vec::from_iter(table.iter().flat_map(|table| table.groups_of_recipients().into_values()));
+            groups.sort();
+
+            let mut recipients = groups.into_iter();
+            let mut views = Vec::new();
+            for (index, leaf) in self.load_view_leaves(object, count)? {
+                views.push(ReleasedView::from_leaf(object, index, &leaf, recipients.next().unwrap_or_default()));
+            }
+            return Ok(views);
         }
 
         // Without any known view, the RELEASE leaf stands for the version.
         let leaf = self.store.logs.entry(&object.log, object.index)?.leaf;
         let view = ReleasedView::from_leaf(object, object.index, &leaf, Vec::new());
         Ok(vec![ReleasedView { is_release_lost: release.is_none(), ..view }])
-    }
-
-    /// The `count` views of a release. If its table of recipients is lost, they name none.
-    fn load_views_with_recipients(&self, release: &ObjectRef, count: u64) -> Result<Vec<ReleasedView>, StoreError> {
-        // Views and recipient groups are in the same order.
-        let mut recipients = self.load_recipient_groups(release)?.into_iter();
-        let mut views = Vec::new();
-        for (index, leaf) in self.load_view_leaves(release, count)? {
-            views.push(ReleasedView::from_leaf(release, index, &leaf, recipients.next().unwrap_or_default()));
-        }
-        Ok(views)
-    }
-
-    /// The hubs that got each view of a release, in sorted order. Empty if its decision table is gone.
-    fn load_recipient_groups(&self, release: &ObjectRef) -> Result<Vec<Vec<HubId>>, StoreError> {
-        let Some(table) = load_release_table_at(self, release)? else { return Ok(Vec::new()) };
-        let mut recipients = Vec::from_iter(table.groups_of_recipients().into_values());
-        recipients.sort();
-        Ok(recipients)
     }
 
     /// The leaves of the `count` views that follow a RELEASE entry. A key grant may precede each, and is skipped.

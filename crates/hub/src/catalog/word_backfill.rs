@@ -64,30 +64,22 @@ impl Catalog {
 
             let records = block_in_place(|| self.store.catalog.records_from(&start, BATCH))?;
             versions += records.len();
-            next_uuid = self.reindex_batch_and_save_position(records).await?;
+            next_uuid = records.last().and_then(|last| increment_uuid(&last.object.uuid));
+            for record in records {
+                block_in_place(|| self.reindex_version(&record))?;
+                yield_now().await;
+            }
+
+            // Save where the next batch begins, so that a restart repeats little.
+            if let Some(next) = next_uuid {
+                block_in_place(|| Table::WordIndexProgress.open(&self.store).set("", next.as_bytes()))?;
+            }
         }
 
         if versions > 0 {
             tracing::info!(versions, "indexing words finished");
         }
         Ok(())
-    }
-
-    /// Indexes one batch, and returns where the next begins. That is saved too, so that a restart repeats little.
-    async fn reindex_batch_and_save_position(
-        &self,
-        records: Vec<ObjectRecord>,
-    ) -> Result<Option<ObjectUuid>, StoreError> {
-        let next_uuid = records.last().and_then(|last| increment_uuid(&last.object.uuid));
-        for record in records {
-            block_in_place(|| self.reindex_version(&record))?;
-            yield_now().await;
-        }
-
-        if let Some(next) = next_uuid {
-            block_in_place(|| Table::WordIndexProgress.open(&self.store).set("", next.as_bytes()))?;
-        }
-        Ok(next_uuid)
     }
 
     /// Replaces the entry of a version, unless it is erased or will be indexed anyway.

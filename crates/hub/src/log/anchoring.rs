@@ -45,9 +45,22 @@ impl LogConfirmations {
         let other_states: BTreeSet<Country> =
             membership.active_hubs().iter().map(|hub| hub.country).filter(|country| Some(*country) != owner).collect();
 
+        let tree = store.logs.tree(log)?;
+        let mut confirmed = BTreeMap::new();
+        for (hub, observation) in store.logs.observations(log)? {
+            let Some(witness) = membership.roster.hub(&hub) else { continue };
+            let is_confirmation = other_states.contains(&witness.country) && observation.confirmed_by.is_some();
+
+            // It counts only if its tree head matches this hub's copy of the log.
+            if is_confirmation && matches_local_copy(&tree, &observation.head) {
+                let size = confirmed.entry(witness.country).or_insert(0);
+                *size = observation.head.size.0.max(*size);
+            }
+        }
+
         Ok(Self {
             others: other_states.len(),
-            confirmed: load_confirmed_sizes(store, membership, log, &other_states)?,
+            confirmed,
             signed: store.logs.head(log)?.map_or(0, |head| head.head.size.0),
             frozen_at: store.logs.frozen_at(log)?.map(|size| size.0),
         })
@@ -95,28 +108,6 @@ impl LogConfirmations {
             _ => Anchoring::Any,
         })
     }
-}
-
-/// For each of `states`, the largest size of a log that any of its hubs has confirmed.
-fn load_confirmed_sizes(
-    store: &Store,
-    membership: &MembershipSnapshot,
-    log: &LogId,
-    states: &BTreeSet<Country>,
-) -> Result<BTreeMap<Country, u64>, StoreError> {
-    let tree = store.logs.tree(log)?;
-    let mut confirmed = BTreeMap::new();
-    for (hub, observation) in store.logs.observations(log)? {
-        let Some(witness) = membership.roster.hub(&hub) else { continue };
-        let is_confirmation = states.contains(&witness.country) && observation.confirmed_by.is_some();
-
-        // It counts only if its tree head matches this hub's copy of the log.
-        if is_confirmation && matches_local_copy(&tree, &observation.head) {
-            let size = confirmed.entry(witness.country).or_insert(0);
-            *size = observation.head.size.0.max(*size);
-        }
-    }
-    Ok(confirmed)
 }
 
 fn matches_local_copy(tree: &LogTree<'_>, head: &Head) -> bool {

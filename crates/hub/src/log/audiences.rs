@@ -111,7 +111,10 @@ impl AudienceKeyManager {
 
         // Otherwise generate one, within the hourly limit.
         state.count_grant_against_limit(maker.time)?;
-        let serial = state.allocate_grant_serial(store, maker)?;
+
+        // Serials always increase, even across restarts and restores.
+        state.last_serial = store.highest_grant_serial(maker.log)?.0.max(state.last_serial) + 1;
+        let serial = GrantSerial(state.last_serial);
         let key = AudienceKey::generate(maker.consortium, maker.log, serial)?;
         let until = UnixSeconds(maker.time.0 + AUDIENCE_LIFE_S);
 
@@ -162,14 +165,6 @@ impl AudienceKeyState {
         }
         self.grants.push(now);
         Ok(())
-    }
-
-    /// Returns the next serial number for a key grant. Serials always increase, even across restarts and restores.
-    fn allocate_grant_serial(&mut self, store: &Store, maker: &LeafMaker<'_>) -> Result<GrantSerial, AudienceError> {
-        let highest = store.highest_grant_serial(maker.log)?.0;
-        let next = highest.max(self.last_serial) + 1;
-        self.last_serial = next;
-        Ok(GrantSerial(next))
     }
 }
 

@@ -29,7 +29,14 @@ pub fn apply_new_erasures(local: &LocalLog) -> Result<(), StoreError> {
 
         at += entries.len() as u64;
         for entry in entries {
-            reapply_logged_erasure(local, &entry)?;
+            // After a WITHDRAW, the owner's own copy stays until an ERASE names it.
+            if entry.leaf.kind == LeafKind::Withdraw {
+                erase_referenced_leaf_content(local, &entry, None)?;
+            } else if entry.leaf.kind == LeafKind::Erase
+                && let Some(extent) = read_erased_extent(local, &entry)
+            {
+                erase_referenced_leaf_content(local, &entry, Some(extent))?;
+            }
         }
     }
     write_progress_mark(local, Table::ErasurePositions, at)
@@ -43,19 +50,6 @@ pub(crate) fn rewind_cursors(local: &LocalLog, size: TreeSize) -> Result<(), Sto
         }
     }
     Ok(())
-}
-
-/// Deletes again what a WITHDRAW or ERASE in the local log refers to. Other entries are ignored.
-fn reapply_logged_erasure(local: &LocalLog, entry: &Entry) -> Result<(), StoreError> {
-    match entry.leaf.kind {
-        // The owner's own copy stays until an ERASE names it.
-        LeafKind::Withdraw => erase_referenced_leaf_content(local, entry, None),
-        LeafKind::Erase => match read_erased_extent(local, entry) {
-            Some(extent) => erase_referenced_leaf_content(local, entry, Some(extent)),
-            None => Ok(()),
-        },
-        _ => Ok(()),
-    }
 }
 
 /// How much an ERASE entry destroys. `None` if it is unreadable, or its target is in another log.

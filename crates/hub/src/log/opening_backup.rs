@@ -110,45 +110,30 @@ fn collect_openings(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
     let size = local.store.logs.log_size(&local.id)?;
     let from = backed_up_size(local)?.min(size);
 
-    let mut collector =
-        OpeningCollector { leaves: Vec::new(), position: from.0, free_bytes: BACKUP_BYTES_MAX - FRAMING_BYTES };
-    while collector.position < size.0 {
-        let end = (collector.position + ENTRIES_PER_READ).min(size.0);
-        let entries = local.store.logs.entries(&local.id, collector.position..end)?;
-        if entries.is_empty() || !collector.try_add_entries(local, &entries)? {
+    let mut leaves = Vec::new();
+    let mut position = from.0;
+    let mut free_bytes = BACKUP_BYTES_MAX - FRAMING_BYTES;
+    'pages: while position < size.0 {
+        let entries = local.store.logs.entries(&local.id, position..(position + ENTRIES_PER_READ).min(size.0))?;
+        if entries.is_empty() {
             break;
         }
-    }
 
-    let OpeningCollector { leaves, position, .. } = collector;
-    Ok((Backup { from: LeafIndex(from.0), to: TreeSize(position), leaves }, position < size.0))
-}
-
-/// A backup while it is being filled.
-struct OpeningCollector {
-    leaves: Vec<BackedUpLeaf>,
-    /// The first leaf that it does not cover.
-    position: u64,
-    free_bytes: usize,
-}
-
-impl OpeningCollector {
-    /// Adds the next entries of the log, and returns whether all of them fitted.
-    fn try_add_entries(&mut self, local: &LocalLog, entries: &[Entry]) -> Result<bool, StoreError> {
-        let _prefetch = local.store.prefetch_openings(&local.id, self.position..self.position + entries.len() as u64);
-        for entry in entries {
-            if let Some(leaf) = load_private_parts(local, LeafIndex(self.position), entry)? {
+        let _prefetch = local.store.prefetch_openings(&local.id, position..position + entries.len() as u64);
+        for entry in &entries {
+            if let Some(leaf) = load_private_parts(local, LeafIndex(position), entry)? {
                 let needed = codec::encode(&leaf).len();
-                if needed > self.free_bytes || self.leaves.len() == BACKUP_LEAVES_MAX {
-                    return Ok(false);
+                if needed > free_bytes || leaves.len() == BACKUP_LEAVES_MAX {
+                    break 'pages;
                 }
-                self.free_bytes -= needed;
-                self.leaves.push(leaf);
+                free_bytes -= needed;
+                leaves.push(leaf);
             }
-            self.position += 1;
+            position += 1;
         }
-        Ok(true)
     }
+
+    Ok((Backup { from: LeafIndex(from.0), to: TreeSize(position), leaves }, position < size.0))
 }
 
 /// What must be backed up of a leaf, if anything. Public openings are replicated with the log.

@@ -71,7 +71,16 @@ pub(crate) fn restore_lost_openings(local: &LocalLog) -> Result<(), StoreError> 
     let _turn = local.state.opening_row.lock();
 
     for name in Table::Openings.open(&local.store).list_names("")? {
-        let lost = find_lost_openings(local, &name)?;
+        // Find the openings whose leaves are in the log, but lack their private data.
+        let mut lost = Vec::new();
+        for JournaledOpening { leaf, opening, audit, .. } in read_row(local, &name)? {
+            if let Some(index) = logs.index_of(&local.id, &leaf)?
+                && logs.audit_part(&local.id, index)?.is_none()
+            {
+                lost.push(BackedUpLeaf { index, opening, audit });
+            }
+        }
+
         if let Some(first) = lost.iter().map(|leaf| leaf.index).min() {
             // A backup since the restore has skipped these leaves.
             let _backing_up = local.state.backing_up.lock();
@@ -80,20 +89,6 @@ pub(crate) fn restore_lost_openings(local: &LocalLog) -> Result<(), StoreError> 
         }
     }
     Ok(())
-}
-
-/// The openings in one row whose leaves are in the log, but lack their private data.
-fn find_lost_openings(local: &LocalLog, row_name: &str) -> Result<Vec<BackedUpLeaf>, StoreError> {
-    let logs = &local.store.logs;
-    let mut lost = Vec::new();
-    for JournaledOpening { leaf, opening, audit, .. } in read_row(local, row_name)? {
-        if let Some(index) = logs.index_of(&local.id, &leaf)?
-            && logs.audit_part(&local.id, index)?.is_none()
-        {
-            lost.push(BackedUpLeaf { index, opening, audit });
-        }
-    }
-    Ok(lost)
 }
 
 /// Drops the openings whose backup another hub has acknowledged. The backups before the signed leaf `slot` reach up to `covered`.

@@ -38,11 +38,8 @@ impl LocalLog {
             return Ok(());
         }
         self.leaving.check_not_leaving()?;
-        self.append_each_leaf_separately(leaves)
-    }
 
-    /// Appends each leaf in a request of its own, and waits. Fails unless the writer accepts all of them.
-    fn append_each_leaf_separately(&self, leaves: Vec<NewLeaf>) -> Result<(), ServiceError> {
+        // Append each leaf in a request of its own. The writer must accept all of them.
         let count = leaves.len();
         let (sender, responses) = channel();
         let mut appends = Vec::new();

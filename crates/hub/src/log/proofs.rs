@@ -8,7 +8,7 @@ use cresset_protocol::ids::{Binding, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::record::Opening;
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::logs::StoredHead;
-use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
+use cresset_provenance::{AppendResponse, StoreError};
 
 use super::LocalLog;
 use super::records::build_blinded_record;
@@ -72,7 +72,12 @@ impl<'a> CoveringCheckpoints<'a> {
         }
 
         // Once a signed checkpoint covers the leaves, each can be proven.
-        let first = append_and_await_signature(local, leaves)?;
+        let first = match local.writer.append_and_wait(leaves, Lane::Urgent) {
+            AppendResponse::Signed { first, .. } => first,
+            AppendResponse::Busy => return Err(ServiceError::busy()),
+            AppendResponse::Refused(error) => return Err((&*error).into()),
+            _ => return Err(log_not_signing_error()),
+        };
         let mut logged = Vec::new();
         for (index, opening) in (first.0..).map(LeafIndex).zip(openings) {
             logged
@@ -95,16 +100,6 @@ impl<'a> CoveringCheckpoints<'a> {
             }
         }
         Ok(None)
-    }
-}
-
-/// Appends leaves, waits for their signature, and returns the index of the first.
-fn append_and_await_signature(local: &LocalLog, leaves: Vec<NewLeaf>) -> Result<LeafIndex, ServiceError> {
-    match local.writer.append_and_wait(leaves, Lane::Urgent) {
-        AppendResponse::Signed { first, .. } => Ok(first),
-        AppendResponse::Busy => Err(ServiceError::busy()),
-        AppendResponse::Refused(error) => Err((&*error).into()),
-        _ => Err(log_not_signing_error()),
     }
 }
 

@@ -65,7 +65,10 @@ pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
             "closed: another node signed this log with the same keys (size {size}); stop one of them, then restart this one"
         ),
         LogStatus::Unaccounted { size } => {
-            let waiting = describe_pending_gate_approval(local);
+            let waiting = match local.state.gate_approvals.pending_approval(local.now()) {
+                Some(approval) => format!(" (user {} has confirmed: {})", approval.uid, approval.reason),
+                None => String::new(),
+            };
             format!(
                 "closed: a head of size {size} may have been signed, and no hub that answers holds it; connect the others, or \
                  let two users say with `cresset hub gate open` that it was never released{waiting}"
@@ -79,18 +82,16 @@ pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
             Some(fault) => format!("failing: {}; {}", describe_signing_fault(fault), describe_remedy(local, fault)),
             None => return SigningStatus::Open,
         },
-        LogStatus::Writer => describe_closed_gate(local),
+        LogStatus::Writer => match local.state.gate_approvals.pending_approval(local.now()) {
+            Some(approval) => format!(
+                "closed: user {} wants to open it ({}); a second user must say so with `cresset hub gate open`",
+                approval.uid, approval.reason
+            ),
+            None => "closed: asking peers for the newest head of this log".to_owned(),
+        },
     };
 
     SigningStatus::Stopped(reason)
-}
-
-/// Names the user who has already confirmed opening the gate. Empty if there is none.
-fn describe_pending_gate_approval(local: &LocalLog) -> String {
-    match local.state.gate_approvals.pending_approval(local.now()) {
-        Some(approval) => format!(" (user {} has confirmed: {})", approval.uid, approval.reason),
-        None => String::new(),
-    }
 }
 
 const fn describe_signing_fault(fault: SigningFault) -> &'static str {
@@ -126,17 +127,6 @@ fn describe_halt(local: &LocalLog) -> &'static str {
         "halted: this log signed two histories; officers have to list its next generation (see the recovery guide)"
     } else {
         "halted: another process has changed the anti-rollback fence"
-    }
-}
-
-/// Says what the closed write gate is waiting for.
-fn describe_closed_gate(local: &LocalLog) -> String {
-    match local.state.gate_approvals.pending_approval(local.now()) {
-        Some(approval) => format!(
-            "closed: user {} wants to open it ({}); a second user must say so with `cresset hub gate open`",
-            approval.uid, approval.reason
-        ),
-        None => "closed: asking peers for the newest head of this log".to_owned(),
     }
 }
 

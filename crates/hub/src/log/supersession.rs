@@ -37,7 +37,12 @@ pub(crate) fn build_leaf(
         target_log: (target.log != *maker.log).then_some(target.log),
         reason: WithdrawCode(CLASS),
     };
-    let record = derive_blinded_record(&share, &secret);
+
+    // Derive the blindings from the view's own, so that a holder of the view can rebuild and recognise the leaf.
+    let blinding = |number: u8| Blinding::new(domain::WITHDRAW.digest(&[secret.as_bytes(), REASON, &[number]]));
+    let audit = AuditPart { r2: blinding(2), audit: REASON.to_vec() };
+    let opening = Opening { r: blinding(1), share: share.to_bytes(), inner_mac: audit.inner_mac() };
+    let record = BlindedRecord { opening, audit };
 
     let maker = LeafMaker { urgent: true, ..*maker };
     let leaf = match store.logs.entry(&target.log, target.index)?.leaf.kind {
@@ -45,14 +50,6 @@ pub(crate) fn build_leaf(
         _ => maker.build_private_leaf(record, withdrawal_binding(&secret, CLASS)),
     };
     Ok(Some(NewLeaf { publish_key: Some(idempotency_key(&target.leaf)), ..leaf }))
-}
-
-/// Derives the blindings from the view's own, so that a holder of the view can rebuild and recognise the leaf.
-fn derive_blinded_record(share: &WithdrawShare, secret: &Blinding) -> BlindedRecord {
-    let blinding = |number: u8| Blinding::new(domain::WITHDRAW.digest(&[secret.as_bytes(), REASON, &[number]]));
-    let audit = AuditPart { r2: blinding(2), audit: REASON.to_vec() };
-    let opening = Opening { r: blinding(1), share: share.to_bytes(), inner_mac: audit.inner_mac() };
-    BlindedRecord { opening, audit }
 }
 
 /// The idempotency key of the leaf that supersedes a view.

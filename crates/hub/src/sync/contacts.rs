@@ -133,9 +133,15 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
         return Ok(erase_replaced_card_envelopes(sync, &card)?);
     }
 
-    // Load who has been sent what. Cards expire at their recipients, so an old one gets a new date.
+    // Load who has been sent what. Cards expire at their recipients, so an old one gets a new date. So does
+    // one with a date in the future.
     let previous = load_delivery_state(sync)?;
-    reissue_card_if_due(sync, &mut card, &previous)?;
+    let now = sync.log.now();
+    let is_old = now.0.saturating_sub(card.issued.0) >= RESEND_SECONDS;
+    if previous.issued == card.issued && (is_old || is_in_future(card.issued, now)) {
+        sync.store.put_contacts(&sync.me, now, now, &card.card)?;
+        card.issued = now;
+    }
 
     // Work out who lacks the card. After a new card, or a switch to a new log, that is everybody.
     let is_new = previous.issued != card.issued || previous.log != Some(sync.log.id);
@@ -151,44 +157,17 @@ fn send_own_card(sync: &Replicator) -> Result<(), ContactsError> {
     }
 
     // Log and queue the envelopes, destroy the replaced ones, and store the new state.
-    let leaves = build_and_record_card_leaves(sync, &snapshot, &card, &lacking, &mut next)?;
-    commit_card_leaves(sync, leaves, previous, &next)
-}
-
-/// Encrypts a card for `hubs`, a few in each envelope, and adds the hubs and the envelopes to `state`.
-fn build_and_record_card_leaves(
-    sync: &Replicator,
-    snapshot: &MembershipSnapshot,
-    card: &StoredContacts,
-    hubs: &[HubId],
-    state: &mut ContactCardDeliveryState,
-) -> Result<Vec<NewLeaf>, ContactsError> {
     let is_urgent = false;
     let maker = sync.log.leaf_maker(is_urgent);
 
     let mut leaves = Vec::new();
-    for chunk in hubs.chunks(HUBS_PER_ENVELOPE) {
-        let (header, leaf) = build_card_leaf(&maker, snapshot, card, chunk)?;
-        state.envelopes.push(header);
+    for chunk in lacking.chunks(HUBS_PER_ENVELOPE) {
+        let (header, leaf) = build_card_leaf(&maker, &snapshot, &card, chunk)?;
+        next.envelopes.push(header);
         leaves.push(leaf);
     }
-    state.to.extend(hubs);
-    Ok(leaves)
-}
-
-/// Issues an old card again, because recipients destroy one that is not renewed. Also corrects a date in the future.
-fn reissue_card_if_due(
-    sync: &Replicator,
-    card: &mut StoredContacts,
-    sent: &ContactCardDeliveryState,
-) -> Result<(), StoreError> {
-    let now = sync.log.now();
-    let is_old = now.0.saturating_sub(card.issued.0) >= RESEND_SECONDS;
-    if sent.issued == card.issued && (is_old || is_in_future(card.issued, now)) {
-        sync.store.put_contacts(&sync.me, now, now, &card.card)?;
-        card.issued = now;
-    }
-    Ok(())
+    next.to.extend(lacking);
+    commit_card_leaves(sync, leaves, previous, &next)
 }
 
 /// Appends the `leaves` that carry a contact card to the log, and moves the stored state from `previous` to `next`.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use cresset_network::{Delivery, DeliveryAck, DeliveryHead, RequestError, RequestRejection};
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, header_digest_of_wire};
-use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::ids::{HubId, LeafIndex, UnixSeconds};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::sync::directory::NoteVerifyError;
@@ -61,7 +61,16 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>, job: Job<'_>) {
         // The check below needs a third hub. Waive it if there is none, or if we have waited long enough.
         let skip_confirmation = snapshot.active_hubs().len() <= 2 || start.elapsed() >= CONFIRMATION_WAIT_MAX;
 
-        refresh_peers_and_reset_backoff(&sync, &mut connected);
+        // A hub that has just connected gets its deliveries without further back-off.
+        let peers = sync.network.full_peers().into_iter();
+        let hubs: BTreeSet<HubId> = peers.map(|peer| peer.hub).collect();
+        for hub in hubs.difference(&connected) {
+            if let Err(error) = cresset_tasks::block_in_place(|| reset_backoff(&sync, hub)) {
+                tracing::error!(%hub, %error, "the outbox cannot be written");
+            }
+        }
+        connected = hubs;
+
         for &hub in &connected {
             // Wait for a third hub to confirm the membership: the recipient may have been suspended while this hub was down.
             if !skip_confirmation && !sync.membership.is_confirmed_by_other_than(&hub) {
@@ -69,28 +78,14 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>, job: Job<'_>) {
             }
 
             // One task per hub, so that a stalled peer does not block the others.
-            senders.entry(hub).or_insert_with(|| spawn_sender(&sync, hub, &mut tasks)).notify_one();
+            let wake = senders.entry(hub).or_insert_with(|| {
+                let wake = Arc::new(Notify::new());
+                tasks.spawn_boxed(run_sender_loop(sync.clone(), hub, wake.clone()));
+                wake
+            });
+            wake.notify_one();
         }
     }
-}
-
-/// Updates `connected`. A hub that has just connected gets its deliveries without further back-off.
-fn refresh_peers_and_reset_backoff(sync: &Replicator, connected: &mut BTreeSet<HubId>) {
-    let peers = sync.network.full_peers().into_iter();
-    let hubs: BTreeSet<HubId> = peers.map(|peer| peer.hub).collect();
-    for hub in hubs.difference(connected) {
-        if let Err(error) = cresset_tasks::block_in_place(|| reset_backoff(sync, hub)) {
-            tracing::error!(%hub, %error, "the outbox cannot be written");
-        }
-    }
-    *connected = hubs;
-}
-
-/// Starts the task that delivers to `hub`, and returns the signal that wakes it.
-fn spawn_sender(sync: &Arc<Replicator>, hub: HubId, tasks: &mut JoinSet<()>) -> Arc<Notify> {
-    let wake = Arc::new(Notify::new());
-    tasks.spawn_boxed(run_sender_loop(sync.clone(), hub, wake.clone()));
-    wake
 }
 
 /// Makes all deliveries to a reconnected hub due. It may have been upgraded, and now accept what it rejected before.
@@ -218,7 +213,10 @@ fn record_delivery_outcome(
         // Any other failure is retried, with a pause that doubles each time.
         Err(error) => {
             tracing::debug!(%to, %error, "a delivery failed; retrying later");
-            schedule_retry(sync, number, queued)
+            let attempts = queued.attempts.saturating_add(1);
+            let backoff_s = 1u64.checked_shl(attempts.saturating_sub(1)).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
+            let next_try = UnixSeconds(sync.log.now().0 + backoff_s);
+            sync.store.queues.update_delivery(number, &Queued { attempts, next_try, ..queued })
         }
     }
 }
@@ -226,14 +224,6 @@ fn record_delivery_outcome(
 /// Whether the time of a retry has come, or is so distant that it was set while the clock was ahead.
 fn is_retry_due(next_try: UnixSeconds, now: UnixSeconds) -> bool {
     next_try <= now || (next_try != NEVER && next_try.0 - now.0 > BACKOFF_S_MAX)
-}
-
-/// Counts a failed attempt at a delivery, and sets the time of the next one with exponential backoff.
-fn schedule_retry(sync: &Replicator, number: QueueNumber, queued: Queued) -> Result<(), StoreError> {
-    let attempts = queued.attempts.saturating_add(1);
-    let backoff_s = 1u64.checked_shl(attempts.saturating_sub(1)).unwrap_or(BACKOFF_S_MAX).min(BACKOFF_S_MAX);
-    let next_try = UnixSeconds(sync.log.now().0 + backoff_s);
-    sync.store.queues.update_delivery(number, &Queued { attempts, next_try, ..queued })
 }
 
 /// Builds a delivery from its leaf, envelope header, newest checkpoint and inclusion proof; `None` until the leaf is signed.
@@ -298,7 +288,21 @@ fn verify_delivery_and_report_checkpoint(
         snapshot.directory.log(&head.log).filter(|log| log.hub == from).ok_or(RequestRejection::NotAllowed)?;
 
     // Read the header, and find out whether the leaf refers to this envelope. That is enforced at the end.
-    let (header, leaf_binds_envelope) = check_direct_envelope(sync, delivery)?;
+    let kind = head.leaf.kind;
+    if delivery.envelope.len() as u64 > ENVELOPE_BYTES_MAX || (kind != LeafKind::Private && kind.is_known()) {
+        return Err(RequestRejection::Invalid);
+    }
+
+    // The leaf commits to the header, and the header to the body.
+    let digest = header_digest_of_wire(&head.header, &sync.log.consortium, &head.log)
+        .map_err(|_| RequestRejection::DoesNotVerify)?;
+    // `None` for a header from a later version: its digest can be checked, the body cannot.
+    let header = EnvelopeHeader::from_wire(&head.header, &sync.log.consortium, &head.log).ok();
+    if header.as_ref().is_some_and(|header| !matches!(header.terms().addressing, Addressing::Direct { .. })) {
+        return Err(RequestRejection::Invalid);
+    }
+    let leaf_binds_envelope = digest.0 == head.leaf.binding.0
+        && header.as_ref().is_none_or(|header| header.check_body(&delivery.envelope).is_ok());
 
     // Verify the sender's signature on the checkpoint. A note is a checkpoint in its signed text form.
     let note = sender_log.parse_note(&head.note).map_err(|error| match error {
@@ -322,31 +326,6 @@ fn verify_delivery_and_report_checkpoint(
     }
 
     Ok(header)
-}
-
-/// Refuses an envelope that may not be delivered directly. Returns its header, if readable, and whether the
-/// delivery's leaf commits to this envelope.
-fn check_direct_envelope(
-    sync: &Replicator,
-    delivery: &Delivery,
-) -> Result<(Option<EnvelopeHeader>, bool), RequestRejection> {
-    let head = &delivery.head;
-    let kind = head.leaf.kind;
-    if delivery.envelope.len() as u64 > ENVELOPE_BYTES_MAX || (kind != LeafKind::Private && kind.is_known()) {
-        return Err(RequestRejection::Invalid);
-    }
-
-    // The leaf commits to the header, and the header to the body.
-    let digest = header_digest_of_wire(&head.header, &sync.log.consortium, &head.log)
-        .map_err(|_| RequestRejection::DoesNotVerify)?;
-    // `None` for a header from a later version: its digest can be checked, the body cannot.
-    let header = EnvelopeHeader::from_wire(&head.header, &sync.log.consortium, &head.log).ok();
-    if header.as_ref().is_some_and(|header| !matches!(header.terms().addressing, Addressing::Direct { .. })) {
-        return Err(RequestRejection::Invalid);
-    }
-    let leaf_binds_envelope = digest.0 == head.leaf.binding.0
-        && header.as_ref().is_none_or(|header| header.check_body(&delivery.envelope).is_ok());
-    Ok((header, leaf_binds_envelope))
 }
 
 /// Checks that a delivered leaf is the one in this hub's copy of the sender's log.
@@ -373,8 +352,10 @@ fn ingest_delivery(
 ) -> Result<DeliveryAck, RequestRejection> {
     let DeliveryHead { log, index, leaf, .. } = delivery.head;
 
-    // Copy a backup now, because the next step consumes its bytes.
-    let backup = copy_envelope_if_peer_backup(sync, &log, &header, &delivery.envelope);
+    // Copy a backup that this hub keeps for the sender now, because the next step consumes its bytes.
+    let is_to_keep = opening_backup::may_be_backup(&header)
+        && opening_backup::backup_hubs_for_log(&sync.log, &log).contains(&sync.me);
+    let backup = is_to_keep.then(|| (header.digest(), opening_backup::to_stored_bytes(&header, &delivery.envelope)));
 
     let body = delivery.envelope.into();
     let received = ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Delivered };
@@ -398,7 +379,11 @@ fn ingest_delivery(
         // We cannot decrypt it, which is acceptable only for such a backup.
         Ok(IngestOutcome::NotForUs) => {
             let (digest, bytes) = backup.ok_or(RequestRejection::NotAllowed)?;
-            store_backup(sync, &log, &digest, &bytes)
+            if let Err(error) = sync.store.envelopes.keep_backup(&log, &digest, &bytes) {
+                tracing::error!(%error, "cannot store another hub's backup of its private log records");
+                return Err(RequestRejection::Failed);
+            }
+            Ok(DeliveryAck::Stored)
         }
         Ok(_) => {
             // Our copy of the sender's log may already withdraw this object, so wake the task that checks.
@@ -412,30 +397,4 @@ fn ingest_delivery(
             Err(if error.is_permanent() { RequestRejection::DoesNotVerify } else { RequestRejection::Failed })
         }
     }
-}
-
-/// The digest and stored form of an envelope, if it may be a backup that this hub keeps for the owner of `log`.
-fn copy_envelope_if_peer_backup(
-    sync: &Replicator,
-    log: &LogId,
-    header: &EnvelopeHeader,
-    body: &[u8],
-) -> Option<(HeaderDigest, Vec<u8>)> {
-    let is_to_keep =
-        opening_backup::may_be_backup(header) && opening_backup::backup_hubs_for_log(&sync.log, log).contains(&sync.me);
-    is_to_keep.then(|| (header.digest(), opening_backup::to_stored_bytes(header, body)))
-}
-
-/// Stores a backup that this hub keeps for the owner of `log`.
-fn store_backup(
-    sync: &Replicator,
-    log: &LogId,
-    digest: &HeaderDigest,
-    bytes: &[u8],
-) -> Result<DeliveryAck, RequestRejection> {
-    if let Err(error) = sync.store.envelopes.keep_backup(log, digest, bytes) {
-        tracing::error!(%error, "cannot store another hub's backup of its private log records");
-        return Err(RequestRejection::Failed);
-    }
-    Ok(DeliveryAck::Stored)
 }

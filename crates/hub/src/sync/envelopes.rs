@@ -14,7 +14,6 @@ use cresset_network::{EnvelopeRange, RequestError};
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId};
 use cresset_protocol::limits::ENVELOPE_RANGE_BYTES_MAX;
-use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::sync::engine::MirrorCommit;
 use cresset_protocol::sync::envelope_queue::{
@@ -235,7 +234,13 @@ impl EnvelopeFetcher {
 
 /// Pairs each fetched body with its header in the mirrored log, by which it is judged. Drops those without one.
 fn attach_logged_headers(sync: &Replicator, fetched: Vec<(LeafPosition, SpooledBytes)>) -> Vec<ReceivedEnvelope> {
-    let entries = load_entries_of_fetched_bodies(sync, &fetched);
+    // Read the entries one log at a time. An unreadable one is `None`.
+    let mut entries = Vec::with_capacity(fetched.len());
+    for same_log in fetched.chunk_by(|(leaf, _), (next, _)| leaf.log == next.log) {
+        let Some((first, _)) = same_log.first() else { continue };
+        let indexes: Vec<LeafIndex> = same_log.iter().map(|(leaf, _)| leaf.index).collect();
+        entries.extend(ingest::load_entries(&sync.ingest, &first.log, &indexes));
+    }
 
     let mut batch = Vec::with_capacity(fetched.len());
     for (entry, (LeafPosition { log, index }, body)) in entries.into_iter().zip(fetched) {
@@ -247,17 +252,6 @@ fn attach_logged_headers(sync: &Replicator, fetched: Vec<(LeafPosition, SpooledB
         }
     }
     batch
-}
-
-/// The log entry of each fetched body, in order, read one log at a time. An unreadable entry is `None`.
-fn load_entries_of_fetched_bodies(sync: &Replicator, fetched: &[(LeafPosition, SpooledBytes)]) -> Vec<Option<Entry>> {
-    let mut entries = Vec::with_capacity(fetched.len());
-    for same_log in fetched.chunk_by(|(leaf, _), (next, _)| leaf.log == next.log) {
-        let Some((first, _)) = same_log.first() else { continue };
-        let indexes: Vec<LeafIndex> = same_log.iter().map(|(leaf, _)| leaf.index).collect();
-        entries.extend(ingest::load_entries(&sync.ingest, &first.log, &indexes));
-    }
-    entries
 }
 
 /// Verifies, decrypts and stores a batch of envelopes (encrypted objects) from peers. Returns the log positions of
@@ -354,47 +348,6 @@ enum FetchRoute {
     Both,
 }
 
-/// The envelopes of one commit, by the way in which each is obtained.
-#[derive(Default)]
-struct SortedEnvelopes {
-    inline: Vec<ReceivedEnvelope>,
-    urgent: Vec<QueueInput>,
-    bulk: Vec<QueueInput>,
-}
-
-impl SortedEnvelopes {
-    /// Sorts the envelopes of `commit` that this hub may fetch.
-    fn from_commit(sync: &Replicator, commit: &MirrorCommit) -> Self {
-        let mut sorted = Self::default();
-        for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
-            let Some(header) = entry.header() else { continue };
-            if !may_fetch_envelope(&sync.log, header.terms().relay) {
-                continue;
-            }
-
-            let position = LeafPosition { log: commit.log, index };
-            if let Some(envelope) = find_inline_envelope(commit, index, entry.leaf(), header) {
-                sorted.inline.push(envelope);
-            } else if let Some(request) = ingest::build_fetch_request(&sync.ingest, position, header) {
-                sorted.add_request(request, entry.leaf(), header);
-            }
-        }
-        sorted
-    }
-
-    /// Queues a request in the urgent lane, the bulk lane or both.
-    fn add_request(&mut self, request: QueueInput, leaf: &Leaf, header: &EnvelopeHeader) {
-        match choose_route(leaf, header.terms().layout().body_bytes(), self.urgent.len()) {
-            FetchRoute::Urgent => self.urgent.push(request),
-            FetchRoute::Bulk => self.bulk.push(request),
-            FetchRoute::Both => {
-                self.urgent.push(request.clone());
-                self.bulk.push(request);
-            }
-        }
-    }
-}
-
 impl FetchLanes {
     pub(crate) fn start(
         sync: &Arc<Replicator>,
@@ -425,7 +378,44 @@ impl FetchLanes {
             return;
         }
 
-        let SortedEnvelopes { inline, urgent, bulk } = SortedEnvelopes::from_commit(sync, commit);
+        let mut inline = Vec::new();
+        let mut urgent = Vec::new();
+        let mut bulk = Vec::new();
+        for (index, entry) in (commit.first.0..).map(LeafIndex).zip(&commit.entries) {
+            let Some(header) = entry.header() else { continue };
+            if !may_fetch_envelope(&sync.log, header.terms().relay) {
+                continue;
+            }
+
+            // An envelope that came with the announcement needs no request.
+            if let Ok(position) = commit.inline.binary_search_by_key(&index, |envelope| envelope.index)
+                && let Some(envelope) = commit.inline.get(position)
+            {
+                let body = envelope.bytes.clone().into();
+                inline.push(ReceivedEnvelope {
+                    log,
+                    index,
+                    leaf: *entry.leaf(),
+                    header: header.clone(),
+                    body,
+                    arrival: ArrivalRoute::Inline,
+                });
+                continue;
+            }
+
+            let Some(request) = ingest::build_fetch_request(&sync.ingest, LeafPosition { log, index }, header) else {
+                continue;
+            };
+            match choose_route(entry.leaf(), header.terms().layout().body_bytes(), urgent.len()) {
+                FetchRoute::Urgent => urgent.push(request),
+                FetchRoute::Bulk => bulk.push(request),
+                FetchRoute::Both => {
+                    urgent.push(request.clone());
+                    bulk.push(request);
+                }
+            }
+        }
+
         if !inline.is_empty()
             && let Err(error) = cresset_tasks::block_in_place(|| ingest_batch(&sync.ingest, inline, true))
         {
@@ -443,25 +433,6 @@ impl FetchLanes {
             }
         }
     }
-}
-
-/// Finds a leaf's envelope among those that came with the announcement, and so need no request.
-fn find_inline_envelope(
-    commit: &MirrorCommit,
-    index: LeafIndex,
-    leaf: &Leaf,
-    header: &EnvelopeHeader,
-) -> Option<ReceivedEnvelope> {
-    let position = commit.inline.binary_search_by_key(&index, |envelope| envelope.index).ok()?;
-    let body = commit.inline.get(position)?.bytes.clone().into();
-    Some(ReceivedEnvelope {
-        log: commit.log,
-        index,
-        leaf: *leaf,
-        header: header.clone(),
-        body,
-        arrival: ArrivalRoute::Inline,
-    })
 }
 
 /// Picks the lane. `ahead` counts the commit's urgent envelopes so far. A large envelope is bulk, since it would delay the others.

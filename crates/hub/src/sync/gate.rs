@@ -42,7 +42,14 @@ pub async fn poll_peers_about_own_log(sync: Arc<Replicator>, job: Job<'_>) {
         heard |= sync.network.full_peers().iter().any(|peer| sync.network.listens(peer));
         // The start-up check may have passed before the first peer connected.
         if !(is_open && heard) && is_other_node_connected(&sync).await {
-            pause_for_other_node(&sync);
+            // Pause the writer, so that the start-up check cannot pass by timeout.
+            if sync.log.state.status() == LogStatus::Writer {
+                tracing::error!(
+                    "another node is connected with this hub's keys; this one signs nothing until that is gone"
+                );
+                cresset_tasks::block_in_place(|| sync.log.writer.pause());
+                sync.log.state.set_status(LogStatus::Elsewhere);
+            }
         } else if is_open {
             check_head_with_next_peer(&sync).await;
         } else {
@@ -68,15 +75,6 @@ async fn is_other_node_connected(sync: &Replicator) -> bool {
             return !is_heard;
         }
         tokio::time::sleep(SUBSCRIPTION_PERIOD).await;
-    }
-}
-
-/// Pauses the writer while another node is connected, so that the start-up check cannot pass by timeout.
-fn pause_for_other_node(sync: &Replicator) {
-    if sync.log.state.status() == LogStatus::Writer {
-        tracing::error!("another node is connected with this hub's keys; this one signs nothing until that is gone");
-        cresset_tasks::block_in_place(|| sync.log.writer.pause());
-        sync.log.state.set_status(LogStatus::Elsewhere);
     }
 }
 

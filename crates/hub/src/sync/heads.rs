@@ -6,7 +6,7 @@ use cresset_protocol::log::evidence::LeafPath;
 use cresset_protocol::log::heads::LogHead;
 use cresset_protocol::log::merkle::root_of;
 use cresset_protocol::sync::comparison::{
-    HeadRangeDigest, HeadsComparison, NOTES_PER_REQUEST_MAX, QUESTIONS_PER_COMPARISON_MAX, WantedNote,
+    HeadRangeDigest, NOTES_PER_REQUEST_MAX, QUESTIONS_PER_COMPARISON_MAX, WantedNote,
 };
 use cresset_provenance::StoreError;
 use thiserror::Error;
@@ -24,13 +24,6 @@ pub(super) async fn find_differing_peer_heads(sync: &Replicator, hub: HubId) -> 
         questions.extend(follow_up.questions);
     }
     Ok(news)
-}
-
-pub(super) fn answer_heads_comparison_request(
-    sync: &Replicator,
-    request: &HeadRangeDigest,
-) -> Result<HeadsComparison, StoreError> {
-    Ok(HeadsComparison::answer(&sync.store.logs.heads()?, request))
 }
 
 /// The requested signed checkpoints that this hub has.

@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 
 use cresset_crypto::random_bytes;
 use cresset_protocol::codec;
-use cresset_protocol::ids::{LogId, TreeSize, UnixSeconds};
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::{
     HEADS_PER_LEAF_MAX, SHARE_BYTES_MAX, SLOT_AUDIT_BYTES_MAX, SLOT_EVENTS_BYTES, SLOT_STATEMENTS_MAX,
 };
-use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::LeafKind;
@@ -31,7 +30,7 @@ use crate::log::events::{WaitingEvents, collect_due_events};
 use crate::log::is_durable;
 use crate::log::opening_backup::{self, LogBackupError};
 use crate::log::opening_journal;
-use crate::log::records::{BlindedRecord, build_blinded_record};
+use crate::log::records::build_blinded_record;
 use crate::tables::Table;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -62,37 +61,29 @@ impl LoggedHeads {
     /// Reads what the HEADS leaves in the next page of the log say, and returns whether there are more pages.
     fn ingest_next_heads_page(&mut self, sync: &Replicator) -> Result<bool, StoreError> {
         let size = sync.store.logs.log_size(&sync.log.id)?;
-        if !self.is_prefix_of_log(sync, size)? {
+
+        // The leaves read so far must still begin the local log.
+        let read = self.frontier.size();
+        if read > size || sync.store.logs.tree(&sync.log.id)?.frontier_at(read)? != self.frontier {
             *self = Self::default();
         }
 
         let at = self.frontier.size().0;
         let entries = sync.store.logs.entries(&sync.log.id, at..(at + ENTRIES_PER_READ).min(size.0))?;
         for entry in &entries {
-            self.add_entry(&sync.log.id, entry);
+            self.frontier.append(entry.leaf.hash());
+
+            if entry.leaf.kind == LeafKind::Heads
+                && let Some(opening) = &entry.opening
+                && let Ok(PublicShare::Heads(share)) = PublicShare::decode(&entry.leaf, &sync.log.id, &opening.share)
+            {
+                for head in share.heads {
+                    self.table.advance(head);
+                }
+            }
         }
 
         Ok(!entries.is_empty() && self.frontier.size() < size)
-    }
-
-    /// Whether the leaves read so far still begin the local log, which now has this `size`.
-    fn is_prefix_of_log(&self, sync: &Replicator, size: TreeSize) -> Result<bool, StoreError> {
-        let read = self.frontier.size();
-        Ok(read <= size && sync.store.logs.tree(&sync.log.id)?.frontier_at(read)? == self.frontier)
-    }
-
-    /// Extends the prefix by the next entry of `log`, and takes over its heads if it is a HEADS leaf.
-    fn add_entry(&mut self, log: &LogId, entry: &Entry) {
-        self.frontier.append(entry.leaf.hash());
-
-        if entry.leaf.kind == LeafKind::Heads
-            && let Some(opening) = &entry.opening
-            && let Ok(PublicShare::Heads(share)) = PublicShare::decode(&entry.leaf, log, &opening.share)
-        {
-            for head in share.heads {
-                self.table.advance(head);
-            }
-        }
     }
 }
 
@@ -127,7 +118,12 @@ impl HeartbeatWriter {
 
             // Collect what is due. While the log may not be written, as during the start-up check, it waits here
             // and not in the writer's queue.
-            self.queue_due_leaves(&mut heartbeat, &mut overdue);
+            for due in heartbeat.tick(self.sync.log.now()) {
+                if !overdue.contains(&due) {
+                    overdue.push_back(due);
+                }
+            }
+            overdue.truncate(OVERDUE_MAX);
             if overdue.is_empty() || !self.may_write() {
                 continue;
             }
@@ -146,16 +142,6 @@ impl HeartbeatWriter {
             gate::check_head_with_next_peer(&self.sync).await;
             self.write_overdue_leaves(&mut overdue).await;
         }
-    }
-
-    /// Adds the leaves that have become due to `overdue`, each once.
-    fn queue_due_leaves(&self, heartbeat: &mut Heartbeat, overdue: &mut VecDeque<DueLeaf>) {
-        for due in heartbeat.tick(self.sync.log.now()) {
-            if !overdue.contains(&due) {
-                overdue.push_back(due);
-            }
-        }
-        overdue.truncate(OVERDUE_MAX);
     }
 
     /// Whether the log has passed its start-up check, and the hub is not leaving.
@@ -262,21 +248,6 @@ impl HeartbeatWriter {
         let share = Slot::build(start, &audit.seed, audit.statements)?.share(Suite::Hybrid2026);
         let record = build_blinded_record(codec::encode(&share), audit_bytes)?;
 
-        let has_more = self.append_slot_with_backup(start, record, numbers)?;
-        events.dequeue(&self.sync.store)?;
-        Ok(has_more)
-    }
-
-    /// Appends the log entry (leaf) for the time slot at `start`. Its `record` covers the queued receipts with these
-    /// `numbers`. Returns whether another leaf has to follow, because the backup did not fit into this one.
-    ///
-    /// Every ten minutes, a hub logs one such entry for what it has received, and uses it to send out a backup.
-    fn append_slot_with_backup(
-        &self,
-        start: UnixSeconds,
-        record: BlindedRecord,
-        numbers: Vec<QueueNumber>,
-    ) -> Result<bool, HeartbeatError> {
         // Encrypt the log's private records that have no backup yet, for the hubs that keep our backups. `covered`
         // is how far earlier backups reach. The lock allows one backup at a time.
         let backing_up = self.sync.log.state.backing_up.lock();
@@ -306,6 +277,7 @@ impl HeartbeatWriter {
         if !backup.more {
             Table::LastSlot.open(&self.sync.store).set_number("", start.0)?;
         }
+        events.dequeue(&self.sync.store)?;
         Ok(backup.more)
     }
 

@@ -111,16 +111,14 @@ pub(crate) async fn run_patch_expansion(sync: Arc<Replicator>, job: Job<'_>) {
         // Each sending hub's log has its own worker, so that a slow hub delays only its own patches. Wake those
         // that have work, starting them on first use.
         for log in logs.unwrap_or_default() {
-            workers.entry(log).or_insert_with(|| spawn_worker(&expander, log, &mut tasks)).notify_one();
+            let wake = workers.entry(log).or_insert_with(|| {
+                let wake = Arc::new(Notify::new());
+                tasks.spawn_boxed(expander.clone().run_log_worker(log, wake.clone()));
+                wake
+            });
+            wake.notify_one();
         }
     }
-}
-
-/// Starts the task that expands the patches of `log`, and returns the signal that wakes it.
-fn spawn_worker(expander: &Arc<PatchExpander>, log: LogId, tasks: &mut JoinSet<()>) -> Arc<Notify> {
-    let wake = Arc::new(Notify::new());
-    tasks.spawn_boxed(expander.clone().run_log_worker(log, wake.clone()));
-    wake
 }
 
 impl PatchExpander {

@@ -182,7 +182,11 @@ impl ReplicationTask {
 
             // A peer has broken the protocol.
             SyncEngineOutput::Misbehaviour { peer, what } => {
-                self.record_violation_and_maybe_disconnect(peer, what).await
+                tracing::warn!(%peer, ?what, "a peer broke the protocol");
+                self.count_refusal(format!("{what:?}").to_lowercase());
+                if matches!(what, ProtocolViolation::Head) {
+                    let _ = self.sync.network.disconnect(peer).await;
+                }
             }
 
             // A hub has provably signed two histories of its log (a fork). Stop trusting that log where they part.
@@ -374,14 +378,6 @@ impl ReplicationTask {
             }
             let _ = arrived.send(SyncEngineInput::FetchEnded { from: hub, log }).await;
         });
-    }
-
-    async fn record_violation_and_maybe_disconnect(&mut self, peer: HubId, what: ProtocolViolation) {
-        tracing::warn!(%peer, ?what, "a peer broke the protocol");
-        self.count_refusal(format!("{what:?}").to_lowercase());
-        if matches!(what, ProtocolViolation::Head) {
-            let _ = self.sync.network.disconnect(peer).await;
-        }
     }
 
     fn count_refusal(&self, reason: String) {

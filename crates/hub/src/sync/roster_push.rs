@@ -143,11 +143,7 @@ impl RosterPusher {
             }
         }
 
-        self.push_unsent_suspensions(&unsent).await
-    }
-
-    /// Pushes `unsent`, and returns whether the peer's answer to the last push shows the same state as this hub's.
-    async fn push_unsent_suspensions(&mut self, unsent: &[SignedSuspension]) -> Result<bool, RequestError> {
+        // The peer's answer to the last push shows whether it has the same state as this hub.
         let mut peer_state = None;
         for chunk in unsent.chunks(SUSPENSIONS_PER_MESSAGE_MAX) {
             peer_state = Some(self.push_suspensions(chunk.to_vec()).await?);

@@ -10,6 +10,7 @@ use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId};
 use cresset_protocol::limits::PACKAGE_LEAVES;
 use cresset_protocol::log::package::Package;
+use cresset_protocol::sync::comparison::HeadsComparison;
 use cresset_provenance::StoreError;
 
 use super::{Replicator, deliver, heads};
@@ -39,9 +40,13 @@ impl Serve for StoreServer {
     fn log(&self, _: &Peer, request: LogRequest) -> LogResponse {
         let response = self.replicator().and_then(|sync| match request {
             LogRequest::Heads(query) => {
-                heads::answer_heads_comparison_request(sync, &query).map(LogResponse::Heads).map_err(to_rejection)
+                let heads = sync.store.logs.heads().map_err(to_rejection)?;
+                Ok(LogResponse::Heads(HeadsComparison::answer(&heads, &query)))
             }
-            LogRequest::Checkpoint(log) => load_checkpoint(sync, &log).map(LogResponse::Checkpoint),
+            LogRequest::Checkpoint(log) => {
+                let head = sync.store.logs.head(&log).map_err(to_rejection)?.ok_or(RequestRejection::NotFound)?;
+                Ok(LogResponse::Checkpoint(Head { log, note: head.note }))
+            }
             LogRequest::Path(query) => {
                 heads::build_leaf_path(sync, &query).map(LogResponse::Path).ok_or(RequestRejection::NotFound)
             }
@@ -192,11 +197,6 @@ fn find_servable_header(sync: &Replicator, digest: &HeaderDigest) -> Result<(Log
     let wire = entry.header.ok_or(RequestRejection::NotFound)?;
     let header = EnvelopeHeader::from_wire(&wire, &sync.log.consortium, &log).map_err(|_| RequestRejection::Failed)?;
     Ok((log, header))
-}
-
-fn load_checkpoint(sync: &Replicator, log: &LogId) -> Result<Head, RequestRejection> {
-    let head = sync.store.logs.head(log).map_err(to_rejection)?.ok_or(RequestRejection::NotFound)?;
-    Ok(Head { log: *log, note: head.note })
 }
 
 fn to_rejection(error: StoreError) -> RequestRejection {

@@ -11,7 +11,6 @@ use futures::future::join_all;
 use super::Replicator;
 use crate::ingest;
 use crate::jobs::{Job, Next};
-use crate::log::LocalLog;
 use crate::state::confirmed_clock::is_same_time;
 use crate::text::format_utc_time;
 
@@ -19,47 +18,24 @@ const TICK: Duration = Duration::from_secs(1);
 /// Well below the allowed skew, so that a quick restart after a crash needs no confirmation.
 const SAVE_PERIOD_S: u64 = 60;
 
-/// What both clocks showed at one moment.
-struct ClockReading {
-    wall: UnixSeconds,
-    monotonic_s: u64,
-}
-
-/// A step of the wall clock, in either direction.
-struct ClockJump {
-    from: UnixSeconds,
-    to: UnixSeconds,
-}
-
-impl ClockReading {
-    fn take(log: &LocalLog) -> Self {
-        Self { wall: log.now(), monotonic_s: log.confirmed_clock.monotonic_s() }
-    }
-
-    fn find_jump_since(&self, earlier: &Self) -> Option<ClockJump> {
-        let expected = earlier.wall.0.saturating_add(self.monotonic_s.saturating_sub(earlier.monotonic_s));
-        if is_same_time(expected, self.wall.0) {
-            return None;
-        }
-        Some(ClockJump { from: UnixSeconds(expected), to: self.wall })
-    }
-}
-
 /// Keeps the confirmed time current and stored, until the node stops.
 pub(crate) async fn run_time_checks(sync: Arc<Replicator>, mut job: Job<'_>) {
     let clock = &sync.log.confirmed_clock;
-    let mut previous = ClockReading::take(&sync.log);
-    let mut saved_at = previous.monotonic_s;
+    let mut previous_wall = sync.log.now();
+    let mut previous_monotonic_s = clock.monotonic_s();
+    let mut saved_at = previous_monotonic_s;
     loop {
         job.wait(Next::After(TICK)).await;
 
-        let reading = ClockReading::take(&sync.log);
-        let jump = reading.find_jump_since(&previous);
+        let wall = sync.log.now();
+        let monotonic_s = clock.monotonic_s();
+        let expected = previous_wall.0.saturating_add(monotonic_s.saturating_sub(previous_monotonic_s));
+        let has_jumped = !is_same_time(expected, wall.0);
 
         // Also ask after a correction, so that `status` stops reporting the old difference.
-        let should_ask = jump.is_some() || clock.needs_confirmation();
-        if let Some(jump) = jump {
-            block_in_place(|| report_jump(&sync, jump));
+        let should_ask = has_jumped || clock.needs_confirmation();
+        if has_jumped {
+            block_in_place(|| report_jump(&sync, UnixSeconds(expected), wall));
         }
         let is_confirmed = should_ask && clock.confirm_by_majority(&fetch_peer_times(&sync).await);
         if is_confirmed {
@@ -67,11 +43,12 @@ pub(crate) async fn run_time_checks(sync: Arc<Replicator>, mut job: Job<'_>) {
             sync.withdrawals.wake_destruction();
         }
 
-        if is_confirmed || reading.monotonic_s.saturating_sub(saved_at) >= SAVE_PERIOD_S {
+        if is_confirmed || monotonic_s.saturating_sub(saved_at) >= SAVE_PERIOD_S {
             block_in_place(|| clock.save(&sync.store));
-            saved_at = reading.monotonic_s;
+            saved_at = monotonic_s;
         }
-        previous = reading;
+        previous_wall = wall;
+        previous_monotonic_s = monotonic_s;
         job.record_success();
     }
 }
@@ -89,8 +66,7 @@ async fn fetch_peer_times(sync: &Replicator) -> Vec<Option<UnixSeconds>> {
 }
 
 /// Tells operators, auditors and the inbox of a jump.
-fn report_jump(sync: &Replicator, jump: ClockJump) {
-    let ClockJump { from, to } = jump;
+fn report_jump(sync: &Replicator, from: UnixSeconds, to: UnixSeconds) {
     let detail = format!("the clock jumped from {} to {}", format_utc_time(from.0), format_utc_time(to.0));
     tracing::warn!("{detail}; destruction follows only a confirmed time");
     sync.log.log_event(HubEvent::ClockJump { from, to });

@@ -263,19 +263,6 @@ impl<F: FnMut(u64, u64) -> io::Result<Vec<u8>>> RemoteBody<F> {
     pub(super) const fn new(len: u64, fetch: F) -> Self {
         Self { fetch, len, position: 0, range: Vec::new(), range_start: 0 }
     }
-
-    fn fetch_range_at_position(&mut self) -> io::Result<()> {
-        let length = ENVELOPE_RANGE_BYTES_MAX.min(self.len - self.position);
-        let range = (self.fetch)(self.position, length)?;
-
-        // Otherwise a peer could stall the reader by sending one byte at a time.
-        if range.len() as u64 != length {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        self.range = range;
-        self.range_start = self.position;
-        Ok(())
-    }
 }
 
 impl<F: FnMut(u64, u64) -> io::Result<Vec<u8>>> Read for RemoteBody<F> {
@@ -284,7 +271,15 @@ impl<F: FnMut(u64, u64) -> io::Result<Vec<u8>>> Read for RemoteBody<F> {
             return Ok(0);
         }
         if !(self.range_start..self.range_start + self.range.len() as u64).contains(&self.position) {
-            self.fetch_range_at_position()?;
+            let length = ENVELOPE_RANGE_BYTES_MAX.min(self.len - self.position);
+            let range = (self.fetch)(self.position, length)?;
+
+            // Otherwise a peer could stall the reader by sending one byte at a time.
+            if range.len() as u64 != length {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            self.range = range;
+            self.range_start = self.position;
         }
 
         let mut unread = self.range.get((self.position - self.range_start) as usize..).unwrap_or_default();

@@ -146,14 +146,37 @@ pub(crate) async fn await_and_apply_missed_withdrawals(sync: &Replicator, max_wa
 /// Waits until this hub's copies of the logs are as long as its peers report. Returns `false` at the `deadline`, or
 /// after `max_wait` without progress.
 async fn wait_for_mirrors(sync: &Replicator, max_wait: Duration, deadline: Instant) -> bool {
-    let mut survey = LogSizeSurvey::new(sync);
+    let mut unanswered: BTreeSet<HubId> = {
+        let snapshot = sync.membership.snapshot();
+        let others = snapshot.active_hubs().into_iter().map(|hub| hub.id);
+        others.filter(|hub| *hub != sync.me && snapshot.may_receive(hub)).collect()
+    };
+    let mut first_answer: Option<Instant> = None;
+    let mut sizes = BTreeMap::<LogId, u64>::new();
     let mut last_progress = Instant::now();
     let mut last_missing = 0;
 
     while Instant::now() < deadline.min(last_progress + max_wait) {
-        survey.ask_peers_for_log_sizes(sync).await;
-        let missing = count_missing_leaves(sync, &survey.sizes);
-        if missing == 0 && survey.has_enough_answers() {
+        // Ask the connected peers that have not answered yet, and keep the largest size reported for each log.
+        let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited && unanswered.contains(&peer.hub));
+        let comparisons = peers.map(|peer| async move {
+            (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::find_differing_peer_heads(sync, peer.hub)).await)
+        });
+        for (hub, heads) in futures::future::join_all(comparisons).await {
+            let Ok(Ok(heads)) = heads else { continue };
+            unanswered.remove(&hub);
+            first_answer.get_or_insert_with(Instant::now);
+            for head in heads {
+                let size = sizes.entry(head.log).or_default();
+                *size = head.size.0.max(*size);
+            }
+        }
+
+        // Every hub mirrors every log, so after the first answer the others get only a short time.
+        let missing = count_missing_leaves(sync, &sizes);
+        let has_enough_answers =
+            unanswered.is_empty() || first_answer.is_some_and(|at| at.elapsed() >= FURTHER_ANSWERS);
+        if missing == 0 && has_enough_answers {
             return true;
         }
 
@@ -164,46 +187,6 @@ async fn wait_for_mirrors(sync: &Replicator, max_wait: Duration, deadline: Insta
         tokio::time::sleep(POLL_PERIOD).await;
     }
     false
-}
-
-/// The largest size that peers have reported for each log.
-struct LogSizeSurvey {
-    unanswered: BTreeSet<HubId>,
-    first_answer: Option<Instant>,
-    sizes: BTreeMap<LogId, u64>,
-}
-
-impl LogSizeSurvey {
-    fn new(sync: &Replicator) -> Self {
-        let snapshot = sync.membership.snapshot();
-        let others = snapshot.active_hubs().into_iter().map(|hub| hub.id);
-        let unanswered = others.filter(|hub| *hub != sync.me && snapshot.may_receive(hub)).collect();
-        Self { unanswered, first_answer: None, sizes: BTreeMap::new() }
-    }
-
-    /// Asks the connected peers that have not answered yet.
-    async fn ask_peers_for_log_sizes(&mut self, sync: &Replicator) {
-        let peers =
-            sync.network.peers().into_iter().filter(|peer| !peer.limited && self.unanswered.contains(&peer.hub));
-        let comparisons = peers.map(|peer| async move {
-            (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::find_differing_peer_heads(sync, peer.hub)).await)
-        });
-
-        for (hub, heads) in futures::future::join_all(comparisons).await {
-            let Ok(Ok(heads)) = heads else { continue };
-            self.unanswered.remove(&hub);
-            self.first_answer.get_or_insert_with(Instant::now);
-            for head in heads {
-                let size = self.sizes.entry(head.log).or_default();
-                *size = head.size.0.max(*size);
-            }
-        }
-    }
-
-    /// Every hub mirrors every log, so after the first answer the others get only a short time.
-    fn has_enough_answers(&self) -> bool {
-        self.unanswered.is_empty() || self.first_answer.is_some_and(|at| at.elapsed() >= FURTHER_ANSWERS)
-    }
 }
 
 /// Counts the leaves that the mirrors lack to reach these sizes. A frozen log does not grow, and is left out.

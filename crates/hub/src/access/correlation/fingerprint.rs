@@ -82,60 +82,6 @@ impl ObjectNames {
     }
 }
 
-/// A fingerprint while its features are being collected.
-#[derive(Default)]
-struct FingerprintBuilder {
-    keys: Vec<(FeatureKey, OccurrenceEffect)>,
-    names: ObjectNames,
-    vulnerabilities: HashSet<FeatureKey>,
-    is_muted: bool,
-    is_exercise: bool,
-}
-
-impl FingerprintBuilder {
-    /// Starts with the flags of the view's top-level unit.
-    fn new(view: &VerifiedView) -> Self {
-        let Some(container) = view.units().of_kind(UnitKind::Container).next() else { return Self::default() };
-        Self { is_muted: is_exempt(&container), is_exercise: container.marking.exercise, ..Self::default() }
-    }
-
-    /// Records one occurrence of a feature, and returns its key if it can relate objects.
-    fn add_feature(&mut self, feature: &ObjectFeature, effect: OccurrenceEffect) -> Option<FeatureKey> {
-        let key = FeatureKey::from_feature(feature);
-
-        // A muted object's features count towards how common they are, but relate nothing.
-        let effect = if self.is_muted { OccurrenceEffect::Counts } else { effect };
-        self.keys.push((key, effect));
-        if effect == OccurrenceEffect::Counts {
-            return None;
-        }
-
-        match feature {
-            ObjectFeature::Value(Observable::Vulnerability(_)) => {
-                self.vulnerabilities.insert(key);
-            }
-            ObjectFeature::Topic(topic) if topic.kind != TopicKind::Technique => self.names.add_stated_name(topic),
-            _ => {}
-        }
-        Some(key)
-    }
-
-    fn finish(mut self) -> FeatureFingerprint {
-        // The strongest effect sorts first, so it survives deduplication.
-        self.keys.sort_unstable();
-        self.keys.dedup_by_key(|(key, _)| *key);
-
-        FeatureFingerprint {
-            counts: count_correlatable_features_per_kind(&self.keys),
-            keys: self.keys.into(),
-            vulnerabilities: self.vulnerabilities.len(),
-            names: self.names,
-            is_muted: self.is_muted,
-            is_exercise: self.is_exercise,
-        }
-    }
-}
-
 impl FeatureFingerprint {
     /// Hashes the features of a view, and calls `visit` for each occurrence of one that can relate objects.
     pub(super) fn from_view(
@@ -143,22 +89,44 @@ impl FeatureFingerprint {
         view: &VerifiedView,
         mut visit: impl FnMut(FeatureKey, ObjectFeature),
     ) -> Self {
-        let mut builder = FingerprintBuilder::new(view);
+        let container = view.units().of_kind(UnitKind::Container).next();
+        let is_exercise = container.as_ref().is_some_and(|container| container.marking.exercise);
+        let mut is_muted = container.is_some_and(|container| is_exempt(&container));
+        let mut keys = Vec::new();
+        let mut names = ObjectNames::default();
+        let mut vulnerabilities = HashSet::new();
 
         // A catalogue lists unrelated things side by side, so it gets no features.
         if is_catalogue(view.units()) {
-            builder.is_muted = true;
-            return builder.finish();
+            is_muted = true;
+        } else {
+            names.title = extract_short_title(schema, view.units());
+            names.tags = collect_plain_tags(schema, view);
+            each_feature(schema, view.units(), |feature, effect| {
+                let key = FeatureKey::from_feature(&feature);
+                // A muted object's features count towards how common they are, but relate nothing.
+                let effect = if is_muted { OccurrenceEffect::Counts } else { effect };
+                keys.push((key, effect));
+                if effect == OccurrenceEffect::Counts {
+                    return;
+                }
+
+                match &feature {
+                    ObjectFeature::Value(Observable::Vulnerability(_)) => {
+                        vulnerabilities.insert(key);
+                    }
+                    ObjectFeature::Topic(topic) if topic.kind != TopicKind::Technique => names.add_stated_name(topic),
+                    _ => {}
+                }
+                visit(key, feature);
+            });
         }
 
-        builder.names.title = extract_short_title(schema, view.units());
-        builder.names.tags = collect_plain_tags(schema, view);
-        each_feature(schema, view.units(), |feature, effect| {
-            if let Some(key) = builder.add_feature(&feature, effect) {
-                visit(key, feature);
-            }
-        });
-        builder.finish()
+        // The strongest effect sorts first, so it survives deduplication.
+        keys.sort_unstable();
+        keys.dedup_by_key(|(key, _)| *key);
+        let counts = count_correlatable_features_per_kind(&keys);
+        Self { keys: keys.into(), counts, vulnerabilities: vulnerabilities.len(), names, is_muted, is_exercise }
     }
 
     /// The number of distinct topics of a kind, or of values, that can relate the object to others.

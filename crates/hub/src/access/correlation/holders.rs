@@ -18,7 +18,7 @@ use crate::access::handle::ObjectHandle;
 use crate::access::list::VisibleObject;
 use crate::access::open::AuthorisedView;
 use crate::access::reader::Reader;
-use crate::catalog::{Query, SearchTerm, TimePosition, TimelineQuery};
+use crate::catalog::{Query, SearchTerm, TimelineQuery};
 
 const BATCH_MIN: usize = 8;
 const BATCH_MAX: usize = 256;
@@ -54,14 +54,25 @@ impl FeatureHolders {
         subject: ObjectUuid,
         sought: &[(FeatureKey, Observable)],
     ) -> Result<Self, StoreError> {
-        let mut found = Self::new(subject, sought);
+        let mut numbers = Vec::from_iter(sought.iter().enumerate().map(|(number, (key, _))| (*key, number)));
+        numbers.sort_unstable();
+        let tallies = vec![FeatureTally::default(); sought.len()];
+        let mut found = Self { numbers, tallies, holders: Vec::new(), examined: HashSet::from([subject]) };
 
         let catalog = &reader.access.catalog;
         let terms = Vec::from_iter(sought.iter().map(|(_, value)| SearchTerm::Exact(value.to_string())));
         let candidates = catalog.find_rare_term_candidates(&terms, COMMON_ABOVE)?;
 
         // Values with few candidates in the index: examine all their candidates together.
-        found.tally_candidates(reader, collect_uuids_except_subject(candidates.iter().flatten().flatten(), subject))?;
+        let uuids: BTreeSet<_> =
+            candidates.iter().flatten().flatten().copied().filter(|uuid| *uuid != subject).collect();
+        for batch in Vec::from_iter(uuids).chunks(BATCH_MAX) {
+            if reader.is_cancelled() {
+                break;
+            }
+            let live = catalog.store.catalog.currents(batch)?.into_iter().filter_map(|current| current.live());
+            found.tally_objects(reader, &Vec::from_iter(live.map(ObjectHandle::from)))?;
+        }
 
         // Values with too many candidates to list: most may be hidden, so scan until the value proves to be common.
         for (number, (term, value_candidates)) in terms.into_iter().zip(&candidates).enumerate() {
@@ -71,27 +82,6 @@ impl FeatureHolders {
         }
 
         Ok(found)
-    }
-
-    /// Starts with an empty tally for each sought value.
-    fn new(subject: ObjectUuid, sought: &[(FeatureKey, Observable)]) -> Self {
-        let mut numbers = Vec::from_iter(sought.iter().enumerate().map(|(number, (key, _))| (*key, number)));
-        numbers.sort_unstable();
-        let tallies = vec![FeatureTally::default(); sought.len()];
-        Self { numbers, tallies, holders: Vec::new(), examined: HashSet::from([subject]) }
-    }
-
-    /// Counts the sought features in the current versions of these objects, batch by batch.
-    fn tally_candidates(&mut self, reader: &Reader<'_>, uuids: BTreeSet<ObjectUuid>) -> Result<(), StoreError> {
-        let store = &reader.access.catalog.store;
-        for batch in Vec::from_iter(uuids).chunks(BATCH_MAX) {
-            if reader.is_cancelled() {
-                break;
-            }
-            let live = store.catalog.currents(batch)?.into_iter().filter_map(|current| current.live());
-            self.tally_objects(reader, &Vec::from_iter(live.map(ObjectHandle::from)))?;
-        }
-        Ok(())
     }
 
     /// Per feature, the number of objects that have it (including the subject) and the related holders; `None` if common.
@@ -141,27 +131,19 @@ impl FeatureHolders {
                 continue;
             }
 
-            match opened {
-                Some(authorised) => {
-                    let object = VisibleObject { handle: handle.clone(), grant: authorised.grant().clone() };
-                    self.tally_fingerprint(object, Arc::new(compute_fingerprint(reader, &authorised)));
-                }
-                None => self.tally_object_via_cached_fingerprint(reader, handle)?,
+            if let Some(authorised) = opened {
+                let object = VisibleObject { handle: handle.clone(), grant: authorised.grant().clone() };
+                self.tally_fingerprint(object, Arc::new(compute_fingerprint(reader, &authorised)));
+                continue;
             }
-        }
-        Ok(())
-    }
 
-    /// Counts an object that the batch did not open. Large objects are slow to open, so the fingerprint is cached.
-    fn tally_object_via_cached_fingerprint(
-        &mut self,
-        reader: &Reader<'_>,
-        handle: &ObjectHandle,
-    ) -> Result<(), StoreError> {
-        let Some(grant) = reader.resolve_visibility(handle)?.grant() else { return Ok(()) };
-        let fingerprint = reader.derive_cached(handle, |authorised| Some(compute_fingerprint(reader, &authorised)))?;
-        if let Some(fingerprint) = fingerprint {
-            self.tally_fingerprint(VisibleObject { handle: handle.clone(), grant }, fingerprint);
+            // The batch did not open it. Large objects are slow to open, so the fingerprint is cached.
+            let Some(grant) = reader.resolve_visibility(handle)?.grant() else { continue };
+            let fingerprint =
+                reader.derive_cached(handle, |authorised| Some(compute_fingerprint(reader, &authorised)))?;
+            if let Some(fingerprint) = fingerprint {
+                self.tally_fingerprint(VisibleObject { handle: handle.clone(), grant }, fingerprint);
+            }
         }
         Ok(())
     }
@@ -180,14 +162,6 @@ impl FeatureHolders {
             self.holders.push(FeatureHolder { object, signature });
         }
     }
-}
-
-/// The distinct candidates other than `subject`.
-fn collect_uuids_except_subject<'a>(
-    candidates: impl Iterator<Item = &'a ObjectUuid>,
-    subject: ObjectUuid,
-) -> BTreeSet<ObjectUuid> {
-    candidates.copied().filter(|uuid| *uuid != subject).collect()
 }
 
 /// Hashes the features that the reader sees of an object.
@@ -248,70 +222,43 @@ impl EntityTerms {
 impl NameHolders {
     /// Finds the newest visible objects for each name in turn, until a limit on names, objects or units is reached.
     pub(super) fn find(reader: &Reader<'_>, subject: &ObjectHandle, names: &[EntityTerms]) -> Result<Self, StoreError> {
-        let visited = BTreeSet::from([subject.timeline_position()]);
-        let mut search = NameSearch { reader, subject, holders: Self::default(), visited, units_read: 0 };
-
+        let mut holders = Self::default();
+        let mut visited = BTreeSet::from([subject.timeline_position()]);
+        let mut units_read = 0;
         for (number, name) in names.iter().enumerate() {
-            let limit = OBJECTS_MAX.min(search.holders.found.len() + OBJECTS_PER_NAME_MAX);
-            if number >= NAMES_MAX || search.has_reached_limit(limit) {
-                search.holders.is_cut = true;
+            let limit = OBJECTS_MAX.min(holders.found.len() + OBJECTS_PER_NAME_MAX);
+            if number >= NAMES_MAX || holders.found.len() >= limit || units_read >= UNITS_MAX {
+                holders.is_cut = true;
                 break;
             }
-            search.add_objects_with_name(number, name, limit)?;
-            search.holders.looked_up += 1;
+
+            // Ask for whole objects that have the name, except those that an earlier name has found.
+            let query = Query { terms: vec![name.terms.clone()], ..Query::default() };
+            let timeline = TimelineQuery {
+                query,
+                skip: visited.clone(),
+                whole_units_max: Some(u64::MAX),
+                ..TimelineQuery::default()
+            };
+            reader.visit_timeline(&timeline, OBJECTS_PER_NAME_MAX, |object, authorised| {
+                let Some(authorised) = authorised.filter(|_| object.handle.object.uuid != subject.object.uuid) else {
+                    return Ok(ControlFlow::Continue(()));
+                };
+                if holders.found.len() >= limit || units_read >= UNITS_MAX {
+                    holders.is_cut = true;
+                    return Ok(ControlFlow::Break(()));
+                }
+
+                let signature = reader
+                    .find_memo(&object.grant)
+                    .unwrap_or_else(|| Arc::new(compute_fingerprint(reader, &authorised)));
+                units_read += authorised.view().units().len();
+                visited.insert(object.handle.timeline_position());
+                holders.found.push((FeatureHolder { object, signature }, number));
+                Ok(ControlFlow::Continue(()))
+            })?;
+            holders.looked_up += 1;
         }
-        Ok(search.holders)
-    }
-}
-
-/// A search in progress, with how much it has read.
-struct NameSearch<'r, 'a> {
-    reader: &'r Reader<'a>,
-    subject: &'r ObjectHandle,
-    holders: NameHolders,
-    visited: BTreeSet<TimePosition>,
-    units_read: usize,
-}
-
-impl NameSearch<'_, '_> {
-    /// Whether `limit` objects have been found, or too many units read.
-    fn has_reached_limit(&self, limit: usize) -> bool {
-        self.holders.found.len() >= limit || self.units_read >= UNITS_MAX
-    }
-
-    /// Adds the newest objects that have one name, until there are `limit` in all.
-    fn add_objects_with_name(&mut self, number: usize, name: &EntityTerms, limit: usize) -> Result<(), StoreError> {
-        let timeline = self.build_query(name);
-        self.reader.visit_timeline(&timeline, OBJECTS_PER_NAME_MAX, |object, authorised| {
-            let Some(authorised) = authorised else { return Ok(ControlFlow::Continue(())) };
-            if object.handle.object.uuid == self.subject.object.uuid {
-                return Ok(ControlFlow::Continue(()));
-            }
-            if self.has_reached_limit(limit) {
-                self.holders.is_cut = true;
-                return Ok(ControlFlow::Break(()));
-            }
-
-            self.add_holder(number, object, &authorised);
-            Ok(ControlFlow::Continue(()))
-        })
-    }
-
-    /// The query for whole objects that have a name, except those that an earlier name has found.
-    fn build_query(&self, name: &EntityTerms) -> TimelineQuery {
-        let query = Query { terms: vec![name.terms.clone()], ..Query::default() };
-        TimelineQuery { query, skip: self.visited.clone(), whole_units_max: Some(u64::MAX), ..TimelineQuery::default() }
-    }
-
-    /// Records an object that has the name with this number.
-    fn add_holder(&mut self, number: usize, object: VisibleObject, authorised: &AuthorisedView) {
-        let signature = match self.reader.find_memo(&object.grant) {
-            Some(cached) => cached,
-            None => Arc::new(compute_fingerprint(self.reader, authorised)),
-        };
-
-        self.units_read += authorised.view().units().len();
-        self.visited.insert(object.handle.timeline_position());
-        self.holders.found.push((FeatureHolder { object, signature }, number));
+        Ok(holders)
     }
 }

@@ -100,20 +100,6 @@ struct Ranker<'a> {
 }
 
 impl Ranker<'_> {
-    /// Ranks the candidates that are related to the subject, and drops the others.
-    fn rank_related_candidates<'c>(
-        &self,
-        candidates: Vec<Candidate<'c>>,
-        compare: impl Fn(&ObjectNames, &ObjectNames, &[&Topic]) -> NameMatch,
-    ) -> Vec<RankedCandidate<'c>> {
-        let mut ranked = Vec::new();
-        for candidate in candidates {
-            ranked.extend(self.rank_candidate(candidate, &compare));
-        }
-        ranked.sort_by(RankedCandidate::compare_best_first);
-        ranked
-    }
-
     /// Scores how closely a candidate is related to the subject, the object that the user is looking at. The score
     /// draws on the values (such as addresses) and topics (such as threat actors) that both have, and on the time
     /// between them. `compare` judges how well their names match. `None` if the two are not related.
@@ -135,7 +121,8 @@ impl Ranker<'_> {
         shared.retain(|topic| topic.kind != TopicKind::Technique);
 
         // Gather all that the two have in common, and score it. `guard` knows which values are harmless.
-        let days_apart = self.count_days_apart(object);
+        let days_apart = reported_day(&object.handle, &object.grant)
+            .abs_diff(reported_day(self.subject.handle(), self.subject.grant()));
         let overlap = Overlap {
             objects: [self.fingerprint, &**signature],
             values: &candidate.values,
@@ -145,11 +132,6 @@ impl Ranker<'_> {
         };
         let rank = overlap.compute_rank(self.guard)?;
         Some(RankedCandidate { rank, days_apart, candidate })
-    }
-
-    /// The days between the reports of the subject and of another object.
-    fn count_days_apart(&self, other: &VisibleObject) -> u64 {
-        reported_day(&other.handle, &other.grant).abs_diff(reported_day(self.subject.handle(), self.subject.grant()))
     }
 }
 
@@ -205,7 +187,11 @@ impl Reader<'_> {
         compare: impl Fn(&ObjectNames, &ObjectNames, &[&Topic]) -> NameMatch,
     ) -> Result<Correlation, StoreError> {
         // Choose the subject's values and names to look up. A muted subject is exempt from correlation.
-        let (own, selection) = self.fingerprint_and_select_features(subject, guard);
+        let mut selection = FeatureSelection::default();
+        let schema = self.access.schema_of(subject.view());
+        let own = FeatureFingerprint::from_view(schema, subject.view(), |key, feature| {
+            selection.select_feature_within_limits(key, feature, guard)
+        });
         let names = if own.is_muted { Vec::new() } else { resolve(&own.names) };
 
         // Skip the lookups while their index is still being built: each would have to read every object.
@@ -218,9 +204,15 @@ impl Reader<'_> {
         let by_name = NameHolders::find(&reader, subject.handle(), if is_indexing { &[] } else { names.as_slice() })?;
 
         // Rank each by what it shares with the subject, and drop those that share too little.
-        let topics = list_subject_topics(&names, &selection);
+        let named = names.iter().map(|name| SubjectTopic { topic: &name.topic, keys: name.topic_feature_keys() });
+        let techniques = selection.techniques.iter().map(|(key, topic)| SubjectTopic { topic, keys: vec![*key] });
+        let topics = Vec::from_iter(named.chain(techniques));
         let ranker = Ranker { subject, fingerprint: &own, topics: &topics, guard };
-        let ranked = ranker.rank_related_candidates(merge_candidates(values, &by_value, &by_name), compare);
+        let mut ranked = Vec::new();
+        for candidate in merge_candidates(values, &by_value, &by_name) {
+            ranked.extend(ranker.rank_candidate(candidate, &compare));
+        }
+        ranked.sort_by(RankedCandidate::compare_best_first);
 
         // Return the best hits, with counts that tell the user how complete the search was.
         let total = ranked.len();
@@ -234,27 +226,6 @@ impl Reader<'_> {
             is_indexing,
         })
     }
-
-    /// Hashes all features of the subject and, in the same pass, selects those to look up or compare.
-    fn fingerprint_and_select_features(
-        &self,
-        subject: &AuthorisedView,
-        guard: &Guard,
-    ) -> (FeatureFingerprint, FeatureSelection) {
-        let mut selection = FeatureSelection::default();
-        let schema = self.access.schema_of(subject.view());
-        let fingerprint = FeatureFingerprint::from_view(schema, subject.view(), |key, feature| {
-            selection.select_feature_within_limits(key, feature, guard)
-        });
-        (fingerprint, selection)
-    }
-}
-
-/// The subject's names, followed by its techniques.
-fn list_subject_topics<'a>(names: &'a [EntityTerms], selection: &'a FeatureSelection) -> Vec<SubjectTopic<'a>> {
-    let names = names.iter().map(|name| SubjectTopic { topic: &name.topic, keys: name.topic_feature_keys() });
-    let techniques = selection.techniques.iter().map(|(key, topic)| SubjectTopic { topic, keys: vec![*key] });
-    names.chain(techniques).collect()
 }
 
 /// Turns the first [`RELATED_MAX`] candidates into hits, each with the features that it shares with the subject.
@@ -266,32 +237,24 @@ fn build_top_correlation_hits(ranked: Vec<RankedCandidate<'_>>, topics: &[Subjec
     }
 
     let mut hits = Vec::new();
-    for RankedCandidate { rank: [score, ..], candidate, .. } in ranked.into_iter().take(RELATED_MAX) {
+    for RankedCandidate { rank: [score, ..], mut candidate, .. } in ranked.into_iter().take(RELATED_MAX) {
         let object = candidate.holder.object.clone();
-        let shared = list_shared_features(candidate, topics, &objects_per_topic);
+
+        // Values come first, the rarest first, and then topics.
+        let mut shared = Vec::new();
+        candidate.values.sort_unstable();
+        for (objects, value) in candidate.values {
+            shared.push(SharedFeature { feature: ObjectFeature::Value(value.clone()), objects });
+        }
+
+        for number in candidate.topics {
+            let Some(entry) = topics.get(number) else { continue };
+            let Some(&objects) = objects_per_topic.get(&number) else { continue };
+            shared.push(SharedFeature { feature: ObjectFeature::Topic(entry.topic.clone()), objects });
+        }
         hits.push(CorrelationHit { object, score, shared });
     }
     hits
-}
-
-/// What a candidate shares with the subject: values, the rarest first, and then topics.
-fn list_shared_features(
-    mut candidate: Candidate<'_>,
-    topics: &[SubjectTopic<'_>],
-    objects_per_topic: &BTreeMap<usize, usize>,
-) -> Vec<SharedFeature> {
-    let mut shared = Vec::new();
-    candidate.values.sort_unstable();
-    for (objects, value) in candidate.values {
-        shared.push(SharedFeature { feature: ObjectFeature::Value(value.clone()), objects });
-    }
-
-    for number in candidate.topics {
-        let Some(entry) = topics.get(number) else { continue };
-        let Some(&objects) = objects_per_topic.get(&number) else { continue };
-        shared.push(SharedFeature { feature: ObjectFeature::Topic(entry.topic.clone()), objects });
-    }
-    shared
 }
 
 /// The objects that were found by a rare value or by a name, each once.

@@ -51,19 +51,6 @@ struct PendingVersion {
     missing: Vec<(Extractor, ExtractId)>,
 }
 
-/// An opened version, with what all its extracts need.
-struct ExtractionInput {
-    handle: ObjectHandle,
-    /// Shows everything: rows are made from the whole object, and filtered by policy only when read.
-    grant: ReadGrant,
-    view: VerifiedView,
-    /// The digest of its marking classes.
-    classes: u64,
-    /// The marking class of each unit; `None` if all have the same.
-    by_unit: Option<Vec<usize>>,
-    other_versions: Vec<ObjectRecord>,
-}
-
 impl AccessService {
     /// Keeps the extracts up to date, whenever publishing and ingest leave time for it. Runs in the writer until dropped.
     pub fn keep_extracts_updated(self: Arc<Self>, extractors: Vec<Extractor>) -> impl Future<Output = ()> + Send {
@@ -200,7 +187,12 @@ impl AccessService {
         extractors: &[Extractor],
     ) -> Result<ExtractWrites, StoreError> {
         let pending = self.find_missing_extracts(records, extractors)?;
-        let mut small = self.open_small_pending_versions(&pending)?;
+
+        // Open the small versions in one batch, and keep them by their position in `pending`.
+        let records = Vec::from_iter(pending.iter().map(|version| &version.record));
+        let small = self.catalog.open_small_versions(&records, |number, summary, _| Some((number, summary)))?;
+        let mut small: HashMap<_, _> =
+            small.into_iter().map(|((number, summary), view)| (number, (summary, view))).collect();
 
         let mut writes = ExtractWrites::default();
         for (number, version) in pending.iter().enumerate() {
@@ -209,36 +201,16 @@ impl AccessService {
                 None => self.catalog.load_summary(record)?.zip(self.catalog.open_if_readable(&record.object)?),
                 opened => opened,
             };
-            if let Some((summary, view)) = opened {
-                self.compute_extracts_catching_panics(version, summary, view, &mut writes)?;
+            let Some((summary, view)) = opened else { continue };
+
+            // The follower would meet the same object after every start, so a bug in one feature must not stop the hub.
+            match catch_unwind(AssertUnwindSafe(|| self.compute_version_extracts(version, summary, view, &mut writes)))
+            {
+                Ok(done) => done?,
+                Err(_) => tracing::error!(object = %record.object.uuid.hyphenated(), "cannot compute an extract"),
             }
         }
         Ok(writes)
-    }
-
-    /// Opens the small versions in one batch, and returns them by their position in `pending`.
-    fn open_small_pending_versions(
-        &self,
-        pending: &[PendingVersion],
-    ) -> Result<HashMap<usize, (CatalogSummary, VerifiedView)>, StoreError> {
-        let records = Vec::from_iter(pending.iter().map(|version| &version.record));
-        let small = self.catalog.open_small_versions(&records, |number, summary, _| Some((number, summary)))?;
-        Ok(small.into_iter().map(|((number, summary), view)| (number, (summary, view))).collect())
-    }
-
-    /// The follower would meet the same object after every start, so a bug in one feature must not stop the hub.
-    fn compute_extracts_catching_panics(
-        &self,
-        version: &PendingVersion,
-        summary: CatalogSummary,
-        view: VerifiedView,
-        writes: &mut ExtractWrites,
-    ) -> Result<(), StoreError> {
-        match catch_unwind(AssertUnwindSafe(|| self.compute_version_extracts(version, summary, view, writes))) {
-            Ok(done) => done?,
-            Err(_) => tracing::error!(object = %version.record.object.uuid.hyphenated(), "cannot compute an extract"),
-        }
-        Ok(())
     }
 
     /// Finds the versions that lack a usable extract of the current revision, and the extracts that each one lacks.
@@ -258,7 +230,13 @@ impl AccessService {
 
         let mut pending = Vec::new();
         for record in records {
-            let missing = self.list_unusable_extracts(&record, extractors, &mut stored)?;
+            let mut missing = Vec::new();
+            for &extractor in extractors {
+                let Some(id) = extractor.extract_id_for_record(&record) else { continue };
+                if LoadedExtract::load_with_bases(store, stored.next().flatten(), extractor.revision)?.is_none() {
+                    missing.push((extractor, id));
+                }
+            }
             if !missing.is_empty() {
                 pending.push(PendingVersion { record, missing });
             }
@@ -266,27 +244,8 @@ impl AccessService {
         Ok(pending)
     }
 
-    /// Takes one version's extracts from `stored`, and lists those that are absent or cannot be loaded.
-    fn list_unusable_extracts(
-        &self,
-        record: &ObjectRecord,
-        extractors: &[Extractor],
-        stored: &mut impl Iterator<Item = Option<ExtractBytes>>,
-    ) -> Result<Vec<(Extractor, ExtractId)>, StoreError> {
-        let mut missing = Vec::new();
-        for &extractor in extractors {
-            let Some(id) = extractor.extract_id_for_record(record) else { continue };
-            let bytes = stored.next().flatten();
-            if LoadedExtract::load_with_bases(&self.log.store, bytes, extractor.revision)?.is_none() {
-                missing.push((extractor, id));
-            }
-        }
-        Ok(missing)
-    }
-
-    /// Computes the missing extracts of one object version. An extract is a set of precomputed rows, such as the
-    /// object's indicators, that spares readers from decrypting the whole object. Nothing is stored yet: the new
-    /// extracts, and the older ones that they replace, are added to `writes`.
+    /// Computes the missing extracts of one object version, unless its units do not match its summary. Nothing is stored
+    /// yet: the new extracts, and those of other versions that they do not build on, are added to `writes`.
     fn compute_version_extracts(
         &self,
         version: &PendingVersion,
@@ -294,74 +253,44 @@ impl AccessService {
         view: VerifiedView,
         writes: &mut ExtractWrites,
     ) -> Result<(), StoreError> {
-        let Some(input) = self.prepare_extraction(&version.record, summary, view)? else { return Ok(()) };
-        for (extractor, id) in &version.missing {
-            self.add_extract_writes(&input, extractor, *id, writes)?;
-        }
-        Ok(())
-    }
-
-    /// Gathers what the extracts of a version need. `None` if its units do not match its summary.
-    fn prepare_extraction(
-        &self,
-        record: &ObjectRecord,
-        summary: CatalogSummary,
-        view: VerifiedView,
-    ) -> Result<Option<ExtractionInput>, StoreError> {
+        let record = &version.record;
         let handle = ObjectHandle::from(record.clone());
         let classes = classes_digest(&summary);
 
         // The decryption key of an attachment must not end up in an extract.
         let view = without_key(view);
 
+        // Rows are made from the whole object, and filtered by policy only when read.
         let grant = ReadGrant::allow_all(self.new_profile(&handle, summary)?);
         let by_unit = if grant.verdict.len() == 1 {
             None
         } else {
-            let Some(by_unit) = grant.compute_unit_class_indexes(&view, self.schema_of(&view)) else { return Ok(None) };
+            let Some(by_unit) = grant.compute_unit_class_indexes(&view, self.schema_of(&view)) else { return Ok(()) };
             Some(by_unit)
         };
 
         let mut other_versions = self.log.store.catalog.object_records(&record.object.uuid)?;
         other_versions.retain(|other| other.object != record.object);
-        Ok(Some(ExtractionInput { handle, grant, view, classes, by_unit, other_versions }))
-    }
 
-    /// Adds one new extract to `writes`, and marks those of other versions that it does not build on as obsolete.
-    fn add_extract_writes(
-        &self,
-        input: &ExtractionInput,
-        extractor: &Extractor,
-        id: ExtractId,
-        writes: &mut ExtractWrites,
-    ) -> Result<(), StoreError> {
-        let other_ids =
-            Vec::from_iter(input.other_versions.iter().filter_map(|other| extractor.extract_id_for_record(other)));
-        let mut obsolete = self.log.store.catalog.existing_extracts(&other_ids)?;
+        for (extractor, id) in &version.missing {
+            let other_ids =
+                Vec::from_iter(other_versions.iter().filter_map(|other| extractor.extract_id_for_record(other)));
+            let mut obsolete = self.log.store.catalog.existing_extracts(&other_ids)?;
 
-        // Oversized rows are not stored; readers then open the object itself.
-        let rows = (extractor.run)(self.formats(), &input.view, input.by_unit.as_deref());
-        if rows.bytes.len() <= ROW_BYTES_MAX {
-            let header = self.build_extract_header(input, extractor)?;
-            let encoded = self.encode_extract_and_reserve_bases(&header, &rows, &mut obsolete)?;
-            writes.new.push((input.handle.object, id, encoded));
+            // Oversized rows are not stored; readers then open the object itself.
+            let rows = (extractor.run)(self.formats(), &view, by_unit.as_deref());
+            if rows.bytes.len() <= ROW_BYTES_MAX {
+                // The group lets scans share one policy decision among similar objects.
+                let is_grouped = extractor.is_scanned && other_versions.is_empty();
+                let group = if is_grouped { self.compute_decision_group(&handle, &grant.profile)? } else { None };
+                let ObjectRef { uuid, version, .. } = handle.object;
+                let header = ExtractHeader { revision: extractor.revision, uuid, version, classes, group };
+                let encoded = self.encode_extract_and_reserve_bases(&header, &rows, &mut obsolete)?;
+                writes.new.push((handle.object, *id, encoded));
+            }
+            writes.obsolete.append(&mut obsolete);
         }
-
-        writes.obsolete.append(&mut obsolete);
         Ok(())
-    }
-
-    /// Builds the header of an extract. Its group lets scans share one policy decision among similar objects.
-    fn build_extract_header(
-        &self,
-        input: &ExtractionInput,
-        extractor: &Extractor,
-    ) -> Result<ExtractHeader, StoreError> {
-        let is_grouped = extractor.is_scanned && input.other_versions.is_empty();
-        let group = if is_grouped { self.compute_decision_group(&input.handle, &input.grant.profile)? } else { None };
-
-        let ObjectRef { uuid, version, .. } = input.handle.object;
-        Ok(ExtractHeader { revision: extractor.revision, uuid, version, classes: input.classes, group })
     }
 
     /// Encodes rows, if possible as a patch against the last of `earlier`. Removes from that list what the result needs.

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_provenance::catalog::{ExtractBytes, ExtractId};
-use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::catalog::ExtractBytes;
 
 use super::definition::{Extract, Extractor, extract_and_encode_rows};
 use super::rows::EncodedRows;
@@ -46,22 +45,6 @@ struct ReadAhead {
     extract: Option<ExtractBytes>,
 }
 
-/// An object that is small enough to be read ahead, and the place for what is read.
-struct PrefetchTarget<'a> {
-    handle: &'a ObjectHandle,
-    record: &'a ObjectRecord,
-    id: ExtractId,
-    ahead: &'a mut ReadAhead,
-}
-
-impl<'a> PrefetchTarget<'a> {
-    /// `None` if the object is large, or cannot have a stored extract.
-    fn new(extractor: Extractor, handle: &'a ObjectHandle, ahead: &'a mut ReadAhead) -> Option<Self> {
-        let record = handle.record.as_deref().filter(|record| record.units <= BATCHED_UNITS_MAX)?;
-        Some(Self { handle, record, id: extractor.extract_id_for_record(record)?, ahead })
-    }
-}
-
 impl<'a> Reader<'a> {
     /// The rows of the visible part of a version, current or not. `None` if it is hidden or unreadable. Logs the read of TLP:RED.
     pub fn read_extract<E: Extract>(&self, handle: &ObjectHandle) -> ExtractResult<E::Row> {
@@ -83,11 +66,10 @@ impl<'a> Reader<'a> {
         &'r self,
         handles: &'r [ObjectHandle],
     ) -> Result<impl Iterator<Item = ExtractResult<E::Row>> + use<'r, 'a, E>, StoreError> {
-        let mut entries = Vec::from_iter(handles.iter().map(|handle| (handle, ReadAhead::default())));
-        self.prefetch_extracts(Extractor::new::<E>(), &mut entries)?;
+        let entries = handles.iter().zip(self.prefetch_extracts(Extractor::new::<E>(), handles)?);
 
         // Policy is asked only when the caller takes an item.
-        Ok(entries.into_iter().map(move |(handle, ahead)| self.read_extract_prefetched::<E>(handle, ahead)))
+        Ok(entries.map(move |(handle, ahead)| self.read_extract_prefetched::<E>(handle, ahead)))
     }
 
     /// Like [`Self::read_extracts`], but spreads the versions over the cores, at a low priority, and passes each result to `convert`.
@@ -97,49 +79,46 @@ impl<'a> Reader<'a> {
         handles: &[ObjectHandle],
         convert: impl Fn(&ObjectHandle, Option<Extracted<E::Row>>) -> Result<T, StoreError> + Send + Sync,
     ) -> Result<Vec<T>, StoreError> {
-        let mut entries = Vec::from_iter(handles.iter().map(|handle| (handle, ReadAhead::default())));
-        self.prefetch_extracts(Extractor::new::<E>(), &mut entries)?;
+        let entries = handles.iter().zip(self.prefetch_extracts(Extractor::new::<E>(), handles)?);
 
         let read = |(handle, ahead)| convert(handle, self.read_extract_prefetched::<E>(handle, ahead)?);
 
         // The context names the requester in the records of these reads.
-        let jobs = Vec::from_iter(entries.into_iter().map(|entry| cresset_tasks::bind_to_context(|| read(entry))));
+        let jobs = Vec::from_iter(entries.map(|entry| cresset_tasks::bind_to_context(|| read(entry))));
         parallel::READ.map(jobs, |job| job()).into_iter().collect()
     }
 
     /// Loads ahead what is needed to read many small objects, with two store reads in all instead of two for each.
-    /// It fills in each entry's profile (the facts on which access is decided) and its extract (rows precomputed
+    /// It returns each object's profile (the facts on which access is decided) and its extract (rows precomputed
     /// from its content). Entries that stay empty are loaded singly later.
-    fn prefetch_extracts(
-        &self,
-        extractor: Extractor,
-        entries: &mut [(&ObjectHandle, ReadAhead)],
-    ) -> Result<(), StoreError> {
+    fn prefetch_extracts(&self, extractor: Extractor, handles: &[ObjectHandle]) -> Result<Vec<ReadAhead>, StoreError> {
+        let mut entries = Vec::from_iter(handles.iter().map(|_| ReadAhead::default()));
         let mut targets = Vec::new();
-        for (handle, ahead) in entries {
-            targets.extend(PrefetchTarget::new(extractor, handle, ahead));
+        let mut records = Vec::new();
+        let mut ids = Vec::new();
+        for (handle, ahead) in handles.iter().zip(&mut entries) {
+            if let Some(record) = handle.record.as_deref()
+                && record.units <= BATCHED_UNITS_MAX
+                && let Some(id) = extractor.extract_id_for_record(record)
+            {
+                targets.push((handle, ahead));
+                records.push(record);
+                ids.push(id);
+            }
         }
-        self.prefetch_profiles(&mut targets)?;
-
-        let ids = Vec::from_iter(targets.iter().map(|target| target.id));
-        for (target, extract) in targets.into_iter().zip(self.access.log.store.catalog.extracts(&ids)?) {
-            target.ahead.extract = extract;
-        }
-        Ok(())
-    }
-
-    /// Fills in the profile of each target, from one read of their summaries.
-    fn prefetch_profiles(&self, targets: &mut [PrefetchTarget<'_>]) -> Result<(), StoreError> {
-        let records = Vec::from_iter(targets.iter().map(|target| target.record));
 
         // Returning `None` leaves the objects themselves unopened.
         self.access.catalog.open_small_versions(&records, |number, summary, _| {
-            let target = targets.get_mut(number)?;
+            let (handle, ahead) = targets.get_mut(number)?;
             // After an error the summary is read again, which reports it.
-            target.ahead.profile = self.access.new_profile(target.handle, summary).ok();
+            ahead.profile = self.access.new_profile(handle, summary).ok();
             None::<()>
         })?;
-        Ok(())
+
+        for ((_, ahead), extract) in targets.into_iter().zip(self.access.log.store.catalog.extracts(&ids)?) {
+            ahead.extract = extract;
+        }
+        Ok(entries)
     }
 
     fn read_extract_prefetched<E: Extract>(&self, handle: &ObjectHandle, ahead: ReadAhead) -> ExtractResult<E::Row> {

@@ -54,21 +54,6 @@ struct VisibleGroup {
     went_to_all: Option<bool>,
 }
 
-impl VisibleGroup {
-    /// Describes another object of the group, from its extract and the facts that all members share.
-    fn build_scanned_object(&self, header: &ExtractHeader, id: ExtractId) -> ScannedObject<'_> {
-        ScannedObject {
-            uuid: header.uuid,
-            version: header.version,
-            stored: id.stored(),
-            origin: self.handle.origin,
-            media_type: self.handle.media_type().unwrap_or_default(),
-            grant_digest: self.grant_digest,
-            went_to_all: self.went_to_all,
-        }
-    }
-}
-
 impl GroupDecision {
     /// Passes a member of the group to `visit`, unless it is hidden. `false` if its rows cannot be read from `layer`.
     fn try_visit_member_rows<E: Extract>(
@@ -80,7 +65,16 @@ impl GroupDecision {
         let Self::Visible(first) = self else { return true };
         let Some(encoded) = layer.rows_unless_patch() else { return false };
         let Some(rows) = encoded.decode_visible::<E::Row, _>(&first.grant, Vec::with_capacity) else { return false };
-        visit(&first.build_scanned_object(&layer.header, id), rows);
+        let object = ScannedObject {
+            uuid: layer.header.uuid,
+            version: layer.header.version,
+            stored: id.stored(),
+            origin: first.handle.origin,
+            media_type: first.handle.media_type().unwrap_or_default(),
+            grant_digest: first.grant_digest,
+            went_to_all: first.went_to_all,
+        };
+        visit(&object, rows);
         true
     }
 }
@@ -111,7 +105,7 @@ impl GroupDecisions {
         }
 
         // If a rule reads the clock, the time of storage matters too.
-        let stored_at = if reader.decider.engine.reads_clock() { Some(id.stored().0) } else { None };
+        let stored_at = reader.decider.storage_time_if_clock_dependent(id.stored());
         match self.known.entry((group, stored_at)) {
             Entry::Occupied(known) => Ok(Some(known.into_mut())),
             Entry::Vacant(place) => {
@@ -245,7 +239,11 @@ impl Reader<'_> {
         id: ExtractId,
         forked: &BTreeSet<LogId>,
     ) -> Result<Option<GroupDecision>, StoreError> {
-        let Some(handle) = self.find_extracted_version(header, id)? else { return Ok(None) };
+        // The current version must be the one that the extract was made from.
+        let Some(handle) = self.current_handle(&header.uuid)? else { return Ok(None) };
+        if !header.matches_version(&handle.object) || handle.stored != id.stored() {
+            return Ok(None);
+        }
         if self.access.log.membership.snapshot().quarantine_of(&handle.origin).is_some() {
             return Ok(None);
         }
@@ -274,15 +272,5 @@ impl Reader<'_> {
         let went_to_all = self.was_released_to_all(&handle, &grant)?;
         let first = VisibleGroup { grant_digest: grant.digest(), handle, grant, went_to_all };
         Ok(Some(GroupDecision::Visible(Box::new(first))))
-    }
-
-    /// The current version of an object, if it is the one that the extract was made from.
-    fn find_extracted_version(
-        &self,
-        header: &ExtractHeader,
-        id: ExtractId,
-    ) -> Result<Option<ObjectHandle>, StoreError> {
-        let current = self.current_handle(&header.uuid)?;
-        Ok(current.filter(|current| header.matches_version(&current.object) && current.stored == id.stored()))
     }
 }

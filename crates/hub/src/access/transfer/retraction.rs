@@ -69,35 +69,30 @@ impl TransferReader<'_> {
         is_hidden: bool,
         last_pruned: Option<ObjectVersion>,
     ) -> Result<Option<Class>, StoreError> {
-        let version = record.object.version;
+        let store = &self.reader.access.log.store;
+        let ObjectRef { version, log, index, .. } = record.object;
         if record.standing != ObjectStatus::Withdrawn || !delivered.may_include_version(version) {
             return Ok(None);
         }
 
-        if self.is_pruned_without_withdrawal(record, last_pruned)? {
-            return Ok(decide_pruned_version_retraction(version, delivered, offer, is_hidden));
+        // An old edition of a feed that was merely cleaned up here, and not also withdrawn by its owner, is taken back
+        // only if the partner still serves it and gets no replacement.
+        if Some(version) <= last_pruned && WithdrawalCase::get(store, &log, index)?.is_none() {
+            let is_live_at_receiver = delivered.live.as_ref().is_some_and(|sent| sent.version == version);
+            let class = if is_hidden { STRICTER } else { HIDDEN };
+            return Ok((is_live_at_receiver && offer.is_none()).then_some(class));
         }
 
         // The partner's latest copy was replaced by a version that it may not have in full, which counts as
         // stricter marking. The notice of replacement can arrive before that version, so this is checked here.
         let is_withheld_now = is_hidden || offer.is_some_and(|later| !later.grant.shows_all_unchanged());
         let is_last_delivered = delivered.newest() == Some(version);
-        if is_withheld_now && is_last_delivered && superseded::is_hidden(&self.reader.access.log.store, record)? {
+        if is_withheld_now && is_last_delivered && superseded::is_hidden(store, record)? {
             return Ok(Some(STRICTER));
         }
 
         // Otherwise pass on the recorded reason, or infer one if there is none.
         self.determine_withdrawal_class(record).map(Some)
-    }
-
-    /// Whether a version was destroyed as an outdated edition of a feed, and not also withdrawn by its owner.
-    fn is_pruned_without_withdrawal(
-        &self,
-        record: &ObjectRecord,
-        last_pruned: Option<ObjectVersion>,
-    ) -> Result<bool, StoreError> {
-        let ObjectRef { version, log, index, .. } = record.object;
-        Ok(Some(version) <= last_pruned && WithdrawalCase::get(&self.reader.access.log.store, &log, index)?.is_none())
     }
 
     /// The class of the owner's withdrawal or, if there is none, the class that reflects why this hub destroyed its copy.
@@ -124,16 +119,24 @@ impl TransferReader<'_> {
         offer: Option<&TransferOffer>,
         is_hidden: bool,
     ) -> Result<Option<Class>, StoreError> {
-        // Find our own copy. One from a log with two conflicting histories (a fork) is no longer trusted.
-        let record = match find_sent_copy(records, sent.version) {
-            SentCopy::Served(record) => record,
-            SentCopy::Forked => return Ok(Some(HIDDEN)),
-            SentCopy::Gone => return Ok(None),
+        // Find our most complete copy.
+        let copies = records.iter().filter(|record| record.object.version == sent.version && !record.is_content_lost());
+        if copies.clone().any(|record| record.standing == ObjectStatus::Withdrawn) {
+            return Ok(None);
+        }
+        let served = copies.clone().filter(|copy| matches!(copy.standing, ObjectStatus::Own | ObjectStatus::Admitted));
+        let Some(record) = served.max_by_key(|record| (record.units, record.object.index)) else {
+            // Any other copy is from a log with two conflicting histories (a fork), and is no longer trusted.
+            return Ok((copies.count() > 0).then_some(HIDDEN));
         };
 
         // Decide what would be sent of that version today.
         let handle = ObjectHandle::from(record.clone());
-        let grant = match self.reuse_or_decide_visibility(&handle, offer)? {
+        let visibility = match offer {
+            Some(offer) if offer.handle.object == handle.object => Visibility::Visible(offer.grant.clone()),
+            _ => self.decide_visibility_and_recheck_time(&handle)?.0,
+        };
+        let grant = match visibility {
             Visibility::Visible(grant) => grant,
             Visibility::Hidden => return Ok(Some(HIDDEN)),
             Visibility::Unreadable => return Ok(None),
@@ -146,7 +149,13 @@ impl TransferReader<'_> {
         }
 
         // The current version is hidden, or withholds a field that the receiver has.
-        if is_hidden || self.is_offer_stricter(offer, &handle, &grant)? {
+        if is_hidden {
+            return Ok(Some(STRICTER));
+        }
+        if let Some(later) = offer
+            && later.handle.object.version > handle.object.version
+            && self.withholds_previously_shown_field(later, &handle, &grant)?
+        {
             return Ok(Some(STRICTER));
         }
 
@@ -156,33 +165,6 @@ impl TransferReader<'_> {
             && (has_removed_successor(records, sent.version)
                 || self.reader.is_newest_version_quarantined(&record.object.uuid)?);
         Ok((is_replaced || disclosure.is_narrower_than(sent)).then_some(HIDDEN))
-    }
-
-    /// Decides what may be sent of a version. The offer's decision is reused if it is for the same one.
-    fn reuse_or_decide_visibility(
-        &self,
-        handle: &ObjectHandle,
-        offer: Option<&TransferOffer>,
-    ) -> Result<Visibility, StoreError> {
-        match offer {
-            Some(offer) if offer.handle.object == handle.object => Ok(Visibility::Visible(offer.grant.clone())),
-            _ => Ok(self.decide_visibility_and_recheck_time(handle)?.0),
-        }
-    }
-
-    /// Whether the offer is for a later version than `sent`, and withholds a field that `grant` shows.
-    fn is_offer_stricter(
-        &self,
-        offer: Option<&TransferOffer>,
-        sent: &ObjectHandle,
-        grant: &ReadGrant,
-    ) -> Result<bool, StoreError> {
-        match offer {
-            Some(later) if later.handle.object.version > sent.object.version => {
-                self.withholds_previously_shown_field(later, sent, grant)
-            }
-            _ => Ok(false),
-        }
     }
 
     /// Whether a later version withholds a field that an earlier one showed under `grant`, as when an address goes
@@ -248,51 +230,11 @@ fn keep_newest_per_class(retractions: Vec<(ObjectVersion, Class)>) -> Vec<(Objec
     newest.into_iter().map(|(class, version)| (version, class)).collect()
 }
 
-/// An old edition of a feed that was merely cleaned up here is taken back only if the partner still serves it and
-/// gets no replacement.
-fn decide_pruned_version_retraction(
-    version: ObjectVersion,
-    delivered: &DeliveredVersions,
-    offer: Option<&TransferOffer>,
-    is_hidden: bool,
-) -> Option<Class> {
-    let is_live_at_receiver = delivered.live.as_ref().is_some_and(|sent| sent.version == version);
-    if offer.is_some() || !is_live_at_receiver {
-        return None;
-    }
-    Some(if is_hidden { STRICTER } else { HIDDEN })
-}
-
 /// Hashes what identifies a unit across versions: its UUID or, if it has none and is not the container, its values.
 fn hash_unit_identity(hasher: &RandomState, unit: &Unit) -> u64 {
     let is_named = unit.uuid.is_some() || unit.kind == UnitKind::Container;
     let values = (!is_named).then(|| Vec::from_iter(unit.attributes.iter().map(|field| &field.value)));
     hasher.hash_one((unit.uuid, values))
-}
-
-/// What this hub still has of a version that it has sent.
-enum SentCopy<'a> {
-    /// The most complete copy.
-    Served(&'a ObjectRecord),
-    /// Copies that are not served, because their log has forked.
-    Forked,
-    /// The version is withdrawn, damaged or missing.
-    Gone,
-}
-
-/// Finds this hub's copy of a version among the records of its object.
-fn find_sent_copy(records: &[ObjectRecord], version: ObjectVersion) -> SentCopy<'_> {
-    let copies = records.iter().filter(|record| record.object.version == version && !record.is_content_lost());
-    if copies.clone().any(|record| record.standing == ObjectStatus::Withdrawn) {
-        return SentCopy::Gone;
-    }
-
-    let served = copies.clone().filter(|copy| matches!(copy.standing, ObjectStatus::Own | ObjectStatus::Admitted));
-    match served.max_by_key(|record| (record.units, record.object.index)) {
-        Some(record) => SentCopy::Served(record),
-        None if copies.count() > 0 => SentCopy::Forked,
-        None => SentCopy::Gone,
-    }
 }
 
 /// Whether any version after this one was withdrawn or lost.

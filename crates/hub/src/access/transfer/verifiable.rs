@@ -12,7 +12,7 @@ use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::redact::redact_attributes;
 use cresset_protocol::object::view::{VerifiedView, verify};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 
 use super::{DeliveredVersions, TransferDisclosure, TransferOffer, TransferReader};
 use crate::access::grant::{FieldVisibilityFilter, ReadGrant};
@@ -94,31 +94,19 @@ impl TransferReader<'_> {
         }
 
         // Another hub's object travels with the log record in which that hub published it.
+        let mut publication = None;
         if handle.origin != access.log.me {
-            return Ok(self.attach_origin_publication(share, marking, payload)?);
+            let Some((tlp, found)) = self.find_origin_publication(&share, &marking)? else {
+                return Ok(OpenOfferOutcome::Unreadable);
+            };
+            // The origin's log record would tell the receiver that the object has a TLP:RED part.
+            if tlp == Tlp::Red && !self.boundary.stays_within_organisation(&self.reader.decider.client) {
+                return Ok(OpenOfferOutcome::Withheld);
+            }
+            publication = Some(found);
         }
         let share = rebuild_share(share, marking);
-        Ok(OpenOfferOutcome::View(Box::new(VerifiableView { share, payload, publication: None })))
-    }
-
-    /// Completes the view of another hub's object with that hub's log record, if the receiver may see it.
-    fn attach_origin_publication(
-        &self,
-        stored: PublishShare,
-        marking: Marking,
-        payload: Vec<u8>,
-    ) -> Result<OpenOfferOutcome, StoreError> {
-        let Some((tlp, publication)) = self.find_origin_publication(&stored, &marking)? else {
-            return Ok(OpenOfferOutcome::Unreadable);
-        };
-
-        // The origin's log record would tell the receiver that the object has a TLP:RED part.
-        if tlp == Tlp::Red && !self.boundary.stays_within_organisation(&self.reader.decider.client) {
-            return Ok(OpenOfferOutcome::Withheld);
-        }
-
-        let share = rebuild_share(stored, marking);
-        Ok(OpenOfferOutcome::View(Box::new(VerifiableView { share, payload, publication: Some(publication) })))
+        Ok(OpenOfferOutcome::View(Box::new(VerifiableView { share, payload, publication })))
     }
 
     /// Whether this hub published the object and released it to no peer, or only to explicitly named hubs.
@@ -189,33 +177,23 @@ impl TransferReader<'_> {
         let mut candidates = Vec::new();
         for record in store.catalog.object_records(&stored.uuid)? {
             let is_same_content = (record.object.version, record.object_root) == (stored.version, stored.object_root);
-            if is_same_content
-                && let Some((logged_marking, publication)) = self.load_admitted_publication(&record)?
-                && logged_marking.at_least_as_strict_as(marking)
+            if !is_same_content || record.standing != ObjectStatus::Admitted {
+                continue;
+            }
+
+            // The opening is the data that reveals what the log entry records.
+            let ObjectRef { log, index, .. } = record.object;
+            if let Some(opening) = store.logs.opening(&log, index)?
+                && let Ok(logged) = PublishShare::from_bytes(&opening.share)
+                && logged.marking.at_least_as_strict_as(marking)
             {
-                candidates.push((logged_marking.tlp, record.units, publication));
+                candidates.push((logged.marking.tlp, record.units, OriginPublication { log, index, opening }));
             }
         }
 
         // The proof discloses its marking, so prefer the one that says least about withheld parts.
         let least_revealing = candidates.into_iter().min_by_key(|(tlp, units, _)| (*tlp, *units));
         Ok(least_revealing.map(|(tlp, _, publication)| (tlp, publication)))
-    }
-
-    /// The marking and log record with which a copy was published. `None` unless the copy is admitted and we have
-    /// its opening: the data that reveals what the log entry records.
-    fn load_admitted_publication(
-        &self,
-        record: &ObjectRecord,
-    ) -> Result<Option<(Marking, OriginPublication)>, StoreError> {
-        if record.standing != ObjectStatus::Admitted {
-            return Ok(None);
-        }
-
-        let ObjectRef { log, index, .. } = record.object;
-        let Some(opening) = self.reader.access.log.store.logs.opening(&log, index)? else { return Ok(None) };
-        let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(None) };
-        Ok(Some((share.marking, OriginPublication { log, index, opening })))
     }
 
     /// The newest superseded, transferable version published by `until`, if it is newer than all known deliveries. A restore may
@@ -228,8 +206,18 @@ impl TransferReader<'_> {
     ) -> Result<Option<TransferDisclosure>, StoreError> {
         let store = &self.reader.access.log.store;
 
+        // List the versions between the last known delivery and the current one.
+        let mut records = load_accepted_versions(store, uuid)?;
+        let current = records.iter().map(|record| record.object.version).max();
+        records.retain(|record| {
+            let version = Some(record.object.version);
+            record.standing != ObjectStatus::Withdrawn && delivered.newest() < version && version < current
+        });
+
+        records.sort_by_key(|record| (record.object.version, record.units));
+
         // Try the newest and most complete copy first.
-        for record in self.list_intermediate_versions(uuid, delivered)?.into_iter().rev() {
+        for record in records.into_iter().rev() {
             if store.logs.entry(&record.object.log, record.object.index).is_ok_and(|entry| entry.leaf.time > until) {
                 continue;
             }
@@ -243,23 +231,6 @@ impl TransferReader<'_> {
             }
         }
         Ok(None)
-    }
-
-    /// The versions between the last known delivery and the current one, oldest and least complete first.
-    fn list_intermediate_versions(
-        &self,
-        uuid: &ObjectUuid,
-        delivered: &DeliveredVersions,
-    ) -> Result<Vec<ObjectRecord>, StoreError> {
-        let mut records = load_accepted_versions(&self.reader.access.log.store, uuid)?;
-        let current = records.iter().map(|record| record.object.version).max();
-        records.retain(|record| {
-            let version = Some(record.object.version);
-            record.standing != ObjectStatus::Withdrawn && delivered.newest() < version && version < current
-        });
-
-        records.sort_by_key(|record| (record.object.version, record.units));
-        Ok(records)
     }
 }
 

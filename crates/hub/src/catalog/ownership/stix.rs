@@ -132,17 +132,17 @@ impl Catalog {
         for (object, candidates) in objects.iter().zip(self.find_candidates_per_term(&terms)?) {
             let holders: Vec<ObjectUuid> = match candidates {
                 Some(candidates) => candidates.into_iter().take(HOLDERS_MAX).collect(),
-                None => self.scan_for_element(object.element)?,
+                None => {
+                    let query = Query { terms: vec![vec![SearchTerm::Element(object.element)]], ..Query::default() };
+                    self.scan(&query)
+                        .take(HOLDERS_MAX)
+                        .map(|record| record.map(|record| record.object.uuid))
+                        .collect::<Result<_, _>>()?
+                }
             };
             replaced.extend(comparison.find_replaced_content(object, &holders, except)?);
         }
         Ok(replaced)
-    }
-
-    /// Finds the objects with an element id, for when the index cannot list them at once.
-    fn scan_for_element(&self, element: ObjectUuid) -> Result<Vec<ObjectUuid>, StoreError> {
-        let query = Query { terms: vec![vec![SearchTerm::Element(element)]], ..Query::default() };
-        self.scan(&query).take(HOLDERS_MAX).map(|record| Ok(record?.object.uuid)).collect()
     }
 }
 
@@ -157,40 +157,26 @@ impl StixComparison<'_> {
         holders: &[ObjectUuid],
         except: Option<Owner>,
     ) -> Result<Option<ReplacedContent>, StoreError> {
-        let mut live = self.load_live_versions(holders)?;
+        // The current version and the owner of each object that is not withdrawn.
+        let mut live = Vec::new();
+        for object in holders {
+            let Some(history) = self.seniority.load_owned_versions(object)? else { continue };
+            let current = history.versions.last().filter(|record| record.standing != ObjectStatus::Withdrawn);
+            live.extend(current.map(|record| (record.clone(), history.owner)));
+        }
+
         if live.iter().all(|(_, owner)| Some(*owner) == except) {
             return Ok(None);
         }
 
         // The id belongs to whoever published it first.
         live.sort_by_key(|(record, _)| (record.stored, record.origin != self.catalog.me, record.object.index));
-        match self.find_earliest_holder(incoming, &live)? {
-            Some((object, owner)) if Some(owner) != except => {
-                self.find_conflict_with_owner_copies(incoming, &live, object, owner)
-            }
-            _ => Ok(None),
+        let Some((object, owner)) = self.find_earliest_holder(incoming, &live)? else { return Ok(None) };
+        if Some(owner) == except {
+            return Ok(None);
         }
-    }
 
-    /// The current version and the owner of each object that is not withdrawn.
-    fn load_live_versions(&mut self, objects: &[ObjectUuid]) -> Result<Vec<(ObjectRecord, Owner)>, StoreError> {
-        let mut live = Vec::new();
-        for object in objects {
-            let Some(history) = self.seniority.load_owned_versions(object)? else { continue };
-            let current = history.versions.last().filter(|record| record.standing != ObjectStatus::Withdrawn);
-            live.extend(current.map(|record| (record.clone(), history.owner)));
-        }
-        Ok(live)
-    }
-
-    /// Compares an incoming object with the newest copies from the owner of its id. `None` if one is identical.
-    fn find_conflict_with_owner_copies(
-        &mut self,
-        incoming: &IncomingStixObject<'_>,
-        live: &[(ObjectRecord, Owner)],
-        object: ObjectUuid,
-        owner: Owner,
-    ) -> Result<Option<ReplacedContent>, StoreError> {
+        // Compare the incoming object with the newest copies from that owner.
         let hash = content_hash(incoming.json);
         let validity = IndicatorValidity::parse(incoming.json);
 
@@ -298,41 +284,21 @@ impl<'c> OwnershipResolver<'c> {
         }
 
         // An owner may have published the element earlier in another object, so look at all that have it.
-        for object in self.list_objects_with_element(element, objects)? {
-            self.update_owner_first_arrival_time(element, &object, &mut earliest_by_owner)?;
+        let mut candidates = self.catalog.find_candidates_per_term(&[SearchTerm::Element(*element)])?;
+        let indexed = candidates.pop().flatten().unwrap_or_default();
+        for object in BTreeSet::from_iter(indexed.into_iter().take(HOLDERS_MAX).chain(objects.iter().copied())) {
+            let Some(history) = self.load_owned_versions(&object)? else { continue };
+            let Some(earliest) = earliest_by_owner.get_mut(&history.owner) else { continue };
+
+            // Finding the first version with the element opens objects. Skip it if even the oldest version is too late.
+            let may_be_earlier = history.versions.first().is_some_and(|first| first.stored < *earliest);
+            if may_be_earlier && let Some(stored) = self.find_first_stored_time(element, &history.versions)? {
+                *earliest = stored.min(*earliest);
+            }
         }
 
         ranked.sort_by_key(|(_, owner)| earliest_by_owner.get(owner).copied());
         Ok(ranked)
-    }
-
-    /// The `known` objects, and those that the index lists for an element.
-    fn list_objects_with_element(
-        &self,
-        element: &ObjectUuid,
-        known: &[ObjectUuid],
-    ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        let mut candidates = self.catalog.find_candidates_per_term(&[SearchTerm::Element(*element)])?;
-        let indexed = candidates.pop().flatten().unwrap_or_default();
-        Ok(indexed.into_iter().take(HOLDERS_MAX).chain(known.iter().copied()).collect())
-    }
-
-    /// Lowers the time of the owner of `object` to when that object first had the element.
-    fn update_owner_first_arrival_time(
-        &mut self,
-        element: &ObjectUuid,
-        object: &ObjectUuid,
-        earliest_by_owner: &mut BTreeMap<Owner, UnixSeconds>,
-    ) -> Result<(), StoreError> {
-        let Some(history) = self.load_owned_versions(object)? else { return Ok(()) };
-        let Some(earliest) = earliest_by_owner.get_mut(&history.owner) else { return Ok(()) };
-
-        // Finding the first version with the element opens objects. Skip it if even the oldest version is too late.
-        let may_be_earlier = history.versions.first().is_some_and(|first| first.stored < *earliest);
-        if may_be_earlier && let Some(stored) = self.find_first_stored_time(element, &history.versions)? {
-            *earliest = stored.min(*earliest);
-        }
-        Ok(())
     }
 
     fn load_owned_versions(&mut self, object: &ObjectUuid) -> Result<Option<Rc<OwnedVersions>>, StoreError> {
