@@ -102,7 +102,16 @@ impl ImportService {
 
         let mut identities = Vec::with_capacity(objects.len());
         for object in objects {
-            identities.push(self.identify_object(object)?);
+            let is_repeat = self.is_repeat_of_served_version(object)?;
+            let share = &object.share;
+            let origin = object.origin.hub;
+            identities.push(ImportIdentity {
+                uuid: share.uuid,
+                version: share.version,
+                root: share.object_root,
+                origin,
+                is_repeat,
+            });
         }
         Ok(identities)
     }
@@ -148,29 +157,14 @@ impl ImportService {
         self.record_owners_and_drop_replaced(&plans, &mut planned_imports)?;
 
         for (import, execution) in planned_imports.iter().zip(publish::execute_plans(publisher, plans, &parameters)) {
-            outcomes.insert(import.position, self.finish_import_if_published(import, execution)?);
+            let outcome = match execution {
+                ExecutionOutcome::Published(published) => self.finish_import(import, &published)?,
+                ExecutionOutcome::Unreleased(_) => ImportOutcome::Unchanged,
+                ExecutionOutcome::Refused(_, error) => error.into(),
+            };
+            outcomes.insert(import.position, outcome);
         }
         Ok(outcomes)
-    }
-
-    /// Turns the result of publishing an import into its outcome.
-    fn finish_import_if_published(
-        &self,
-        import: &PendingImport,
-        execution: ExecutionOutcome,
-    ) -> Result<ImportOutcome, ServiceError> {
-        match execution {
-            ExecutionOutcome::Published(published) => self.finish_import(import, &published),
-            ExecutionOutcome::Unreleased(_) => Ok(ImportOutcome::Unchanged),
-            ExecutionOutcome::Refused(_, error) => Ok(error.into()),
-        }
-    }
-
-    fn identify_object(&self, object: &TransferredObject) -> Result<ImportIdentity, ServiceError> {
-        let is_repeat = self.is_repeat_of_served_version(object)?;
-        let share = &object.share;
-        let origin = object.origin.hub;
-        Ok(ImportIdentity { uuid: share.uuid, version: share.version, root: share.object_root, origin, is_repeat })
     }
 
     /// Whether this hub serves this version already, and the partner's view has all that each readable copy has.

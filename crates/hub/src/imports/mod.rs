@@ -24,7 +24,7 @@ use crate::error::ServiceError;
 use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::parallel;
-use crate::publish::{self, ExecutionOutcome, PlannedPublish, PublishError, Publisher};
+use crate::publish::{self, ExecutionOutcome, PublishError, Publisher};
 use crate::withdrawal::{Class, Withdrawals};
 
 pub use crate::publish::plan::imported::{ImportOutcome, ImportSource};
@@ -74,16 +74,8 @@ impl ImportService {
         }
 
         self.check_ready_to_publish()?;
-        let (plans, parameters) = self.plan_roster_chain(chain)?;
-        check_roster_chain_published(publish::execute_plans(publisher, plans, &parameters).pop())?;
 
-        announced.insert(partner, inputs);
-        Ok(())
-    }
-
-    /// Plans the release of a partner's roster chain, and returns the plans with the parameters to execute them.
-    fn plan_roster_chain(&self, chain: &RosterChain) -> Result<(Vec<PlannedPublish>, PublishParameters), ServiceError> {
-        let publisher = &*self.publisher;
+        // Plan the release of a partner's roster chain.
         let chain_object = || ParsedObject {
             object: partner_rosters::build_roster_object(&publisher.me(), chain),
             warnings: Vec::new(),
@@ -101,7 +93,10 @@ impl ImportService {
         for planned in &mut plans {
             planned.store_unreleased = true;
         }
-        Ok((plans, parameters))
+        check_roster_chain_published(publish::execute_plans(publisher, plans, &parameters).pop())?;
+
+        announced.insert(partner, inputs);
+        Ok(())
     }
 
     /// Imports the objects of a verified file, and returns an outcome for each, in order. After an error, try all of them again.

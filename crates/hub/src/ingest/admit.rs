@@ -6,7 +6,7 @@ use cresset_policy::detectors::{Victims, stated_kind_in};
 use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts, history};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectRoot};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
@@ -74,7 +74,10 @@ impl IngestBatch<'_> {
 
         // The checks compare with the store, so first write any other version of this object that waits in the
         // batch.
-        self.commit_if_other_version_pending(uuid)?;
+        if !self.uuids.insert(uuid) {
+            self.commit()?;
+            self.uuids.insert(uuid);
+        }
 
         // Check the content, then its origin. An import from a partner may have to wait for that partner's member
         // list.
@@ -84,7 +87,12 @@ impl IngestBatch<'_> {
         };
 
         // The object may arrive again after a repair. What happened to it before still applies.
-        let (decision, is_hidden) = reconcile_decision_with_stored_copy(ingest, decision, &object.record.object)?;
+        let (decision, is_hidden) = match ingest.store.objects.object(&object.record.object)? {
+            Some(stored) => {
+                (apply_earlier_review(decision, stored.standing), superseded::is_hidden(&ingest.store, &stored)?)
+            }
+            None => (decision, false),
+        };
 
         // Each sender has limited room in the review queue. If it is full, the envelope is retried later.
         if matches!(decision, AdmissionDecision::Hold(..)) && !self.try_reserve_review_slot(&received.log)? {
@@ -98,15 +106,6 @@ impl IngestBatch<'_> {
         }
 
         self.record_decision(received, DecidedView { view, object, opening, decision, is_hidden }, reception)
-    }
-
-    /// Commits the batch if it has another version of this object, because the checks read the store.
-    fn commit_if_other_version_pending(&mut self, uuid: ObjectUuid) -> Result<(), StoreError> {
-        if !self.uuids.insert(uuid) {
-            self.commit()?;
-            self.uuids.insert(uuid);
-        }
-        Ok(())
     }
 
     fn restore_own_view(
@@ -149,53 +148,37 @@ impl IngestBatch<'_> {
             AdmissionDecision::Admit => ObjectStatus::Admitted,
             AdmissionDecision::Hold(..) => ObjectStatus::Held,
         };
-        self.record_sightings_history_and_delivery(received, &object.record, &view, first_released)?;
+
+        if object.record.standing == ObjectStatus::Admitted {
+            self.sightings.extend(sightings::extract_sightings_with_leaf(&object.record, ingest.log.now(), &view));
+        }
+
+        // Count an object that is sent as history towards the progress of its origin, unless it is stored already.
+        if let Some(time) = first_released
+            && ingest.store.catalog.object_records(&view.share().uuid)?.is_empty()
+        {
+            self.history.entry(object.record.origin).or_default().push(time);
+        }
+
+        // A private log entry means that it was delivered directly to us, which a later withdrawal needs to know.
+        if received.leaf.kind == LeafKind::Private {
+            withdrawal::register_direct_view(&ingest.store, &received.log, received.index)?;
+        }
 
         // Store the object, and tell its origin whether it is held or admitted.
         let object_ref = object.record.object;
         reception.object = Some(object);
         if !is_hidden && let AdmissionDecision::Hold(reason, explanation) = decision {
-            return Ok(record_hold(ingest, received, object_ref, reason, explanation, reception));
+            reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Held, Some(reason)));
+            ingest.not_accepted.increment(reason);
+
+            let case = ReceivedCase { object: object_ref, reason, words: explanation, since: ingest.log.now() };
+            reception.review = Some(ReviewQueueCase::Received(case).to_bytes());
+            return Ok(IngestOutcome::Held);
         }
 
         reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Admitted, None));
         Ok(IngestOutcome::Admitted)
-    }
-
-    /// Registers what comes with an object that will be stored: its sightings, the progress of history, and a direct
-    /// delivery.
-    fn record_sightings_history_and_delivery(
-        &mut self,
-        received: &ReceivedEnvelope,
-        record: &ObjectRecord,
-        view: &VerifiedView,
-        first_released: Option<UnixSeconds>,
-    ) -> Result<(), ReceiveError> {
-        if record.standing == ObjectStatus::Admitted {
-            self.sightings.extend(sightings::extract_sightings_with_leaf(record, self.ingest.log.now(), view));
-        }
-        self.count_history_arrival(record.origin, view, first_released)?;
-
-        // A private log entry means that it was delivered directly to us, which a later withdrawal needs to know.
-        if received.leaf.kind == LeafKind::Private {
-            withdrawal::register_direct_view(&self.ingest.store, &received.log, received.index)?;
-        }
-        Ok(())
-    }
-
-    /// Counts an object that is sent as history towards the progress of `origin`, unless it is stored already.
-    fn count_history_arrival(
-        &mut self,
-        origin: HubId,
-        view: &VerifiedView,
-        first_released: Option<UnixSeconds>,
-    ) -> Result<(), ReceiveError> {
-        if let Some(time) = first_released
-            && self.ingest.store.catalog.object_records(&view.share().uuid)?.is_empty()
-        {
-            self.history.entry(origin).or_default().push(time);
-        }
-        Ok(())
     }
 }
 
@@ -215,34 +198,6 @@ fn hold_if_origin_unproven(
         OriginCheckOutcome::Waits => None,
         OriginCheckOutcome::Failed(fault) => Some(AdmissionDecision::Hold(NotAcceptedReason::Origin, fault)),
     })
-}
-
-/// Applies the review of an object that is stored already. Also returns whether a later version has hidden it.
-fn reconcile_decision_with_stored_copy(
-    ingest: &IngestService,
-    decision: AdmissionDecision,
-    object: &ObjectRef,
-) -> Result<(AdmissionDecision, bool), StoreError> {
-    let Some(stored) = ingest.store.objects.object(object)? else { return Ok((decision, false)) };
-    let is_hidden = superseded::is_hidden(&ingest.store, &stored)?;
-    Ok((apply_earlier_review(decision, stored.standing), is_hidden))
-}
-
-/// Puts the receipt and the review case of a held object into `reception`.
-fn record_hold(
-    ingest: &IngestService,
-    received: &ReceivedEnvelope,
-    object: ObjectRef,
-    reason: NotAcceptedReason,
-    explanation: String,
-    reception: &mut ProcessedLeaf,
-) -> IngestOutcome {
-    reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Held, Some(reason)));
-    ingest.not_accepted.increment(reason);
-
-    let case = ReceivedCase { object, reason, words: explanation, since: ingest.log.now() };
-    reception.review = Some(ReviewQueueCase::Received(case).to_bytes());
-    IngestOutcome::Held
 }
 
 /// Checks a view against the stored objects, the ingress policy, the erased values and this hub's limits.

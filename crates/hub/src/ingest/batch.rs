@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use cresset_crypto::envelope::OpenError;
 use cresset_protocol::ids::{LogId, UnixSeconds};
 use cresset_protocol::log::record::Opening;
-use cresset_provenance::objects::{ObjectRef, ObjectStatus};
+use cresset_provenance::objects::ObjectStatus;
 use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use cresset_provenance::reception::ForeignEnvelope;
@@ -110,7 +110,14 @@ impl<'a> IngestBatch<'a> {
         reception: &mut ProcessedLeaf,
     ) -> Result<(), StoreError> {
         if let Err(error) = outcome {
-            self.count_failure_and_delete_damaged(received, error)?;
+            // Count an envelope that can never be opened, and delete a stored one that is damaged.
+            if error.is_permanent() {
+                self.ingest.not_accepted.increment(NotAcceptedReason::NotOpened);
+            }
+            if received.arrival == ArrivalRoute::Stored && matches!(error, ReceiveError::Open(OpenError::Layout(_))) {
+                // The inbox will find the envelope missing and fetch it again.
+                self.ingest.store.envelopes.drop_damaged_envelope(&received.digest())?;
+            }
         }
         if let Some(reason) = retry_reason(outcome) {
             reception.awaits = Some(inbox::build_next_retry_entry(self.ingest, &received.log, received.index, reason)?);
@@ -120,22 +127,6 @@ impl<'a> IngestBatch<'a> {
         if reception.statement.is_some() && self.ingest.store.logs.opening(&received.log, received.index)?.is_some() {
             reception.statement = None;
             reception.review = None;
-        }
-        Ok(())
-    }
-
-    /// Counts an envelope that can never be opened, and deletes a stored one that is damaged.
-    fn count_failure_and_delete_damaged(
-        &self,
-        received: &ReceivedEnvelope,
-        error: &ReceiveError,
-    ) -> Result<(), StoreError> {
-        if error.is_permanent() {
-            self.ingest.not_accepted.increment(NotAcceptedReason::NotOpened);
-        }
-        if received.arrival == ArrivalRoute::Stored && matches!(error, ReceiveError::Open(OpenError::Layout(_))) {
-            // The inbox will find the envelope missing and fetch it again.
-            self.ingest.store.envelopes.drop_damaged_envelope(&received.digest())?;
         }
         Ok(())
     }
@@ -310,7 +301,12 @@ impl<'a> IngestBatch<'a> {
         }
 
         // The write consumes `pending`, so note first what has to follow it.
-        let PendingSummary { object_count, held_versions, logs_with_new_key } = PendingSummary::new(&pending);
+        let records = pending.iter().filter_map(|reception| Some(&reception.object.as_ref()?.record));
+        let object_count = records.clone().count() as u64;
+        let held = records.filter(|record| record.standing == ObjectStatus::Held);
+        let held_versions = Vec::from_iter(held.map(|record| record.object));
+        let with_new_key = pending.iter().filter(|reception| reception.audience_key.is_some());
+        let logs_with_new_key = BTreeSet::from_iter(with_new_key.map(|reception| reception.log));
 
         // Store sightings (reports that an indicator was seen) before their objects. In the other order, a crash in
         // between would lose them, because a stored object is not processed again.
@@ -335,32 +331,6 @@ impl<'a> IngestBatch<'a> {
         )?;
         self.ingest.received.fetch_add(object_count, Ordering::Relaxed);
         Ok(())
-    }
-}
-
-/// What the steps after a write need to know about it.
-#[derive(Default)]
-struct PendingSummary {
-    object_count: u64,
-    held_versions: Vec<ObjectRef>,
-    logs_with_new_key: BTreeSet<LogId>,
-}
-
-impl PendingSummary {
-    fn new(pending: &[ProcessedLeaf]) -> Self {
-        let mut summary = Self::default();
-        for reception in pending {
-            if reception.audience_key.is_some() {
-                summary.logs_with_new_key.insert(reception.log);
-            }
-
-            let Some(object) = &reception.object else { continue };
-            summary.object_count += 1;
-            if object.record.standing == ObjectStatus::Held {
-                summary.held_versions.push(object.record.object);
-            }
-        }
-        summary
     }
 }
 

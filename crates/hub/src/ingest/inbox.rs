@@ -98,8 +98,11 @@ impl InboxRound {
                 InboxItemState::AwaitsKey => self.postpone_row(ingest, leaf, row, InboxWaitReason::Key),
                 InboxItemState::Damaged => self.postpone_row(ingest, leaf, row, InboxWaitReason::Opening),
                 InboxItemState::Missing(header) => {
+                    if let Some(request) = build_fetch_request(ingest, leaf, &header) {
+                        queue.apply(request);
+                    }
                     // If the queue takes no more of this log, the remaining rows stay due.
-                    if !try_queue_download(ingest, queue, leaf, &header) {
+                    if !queue.holds(&leaf) {
                         break;
                     }
 
@@ -141,19 +144,6 @@ fn triage_entry_or_log_error(ingest: &IngestService, leaf: LeafPosition, entry: 
         tracing::error!(%log, %index, %error, "cannot process an inbox entry");
         InboxItemState::Damaged
     })
-}
-
-/// Asks for a missing envelope, and returns whether the queue has taken it.
-fn try_queue_download(
-    ingest: &IngestService,
-    queue: &mut EnvelopeQueue,
-    leaf: LeafPosition,
-    header: &EnvelopeHeader,
-) -> bool {
-    if let Some(request) = build_fetch_request(ingest, leaf, header) {
-        queue.apply(request);
-    }
-    queue.holds(&leaf)
 }
 
 /// The queue input that requests this envelope, or `None` if the roster does not list its log.
@@ -269,18 +259,7 @@ fn classify_or_discard_entry(
         return Ok(InboxItemState::DealtWith);
     };
 
-    classify_or_discard_envelope(ingest, log, index, header, HeaderDigest(entry.leaf.binding.0))
-}
-
-/// Finds the next step for an envelope, the encrypted payload of a log entry: download it, wait for its key, or
-/// open it. If this hub must not have it, its row is deleted from the inbox of unfinished work.
-fn classify_or_discard_envelope(
-    ingest: &IngestService,
-    log: &LogId,
-    index: LeafIndex,
-    header: EnvelopeHeader,
-    digest: HeaderDigest,
-) -> Result<InboxItemState, StoreError> {
+    let digest = HeaderDigest(entry.leaf.binding.0);
     match ingest.store.envelopes.status(&digest)?.map(|status| status.holding) {
         // A withdrawn or erased envelope is never fetched again.
         Some(EnvelopeRetention::Erased) => return remove_inbox_row(ingest, log, index),

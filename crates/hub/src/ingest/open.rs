@@ -32,8 +32,10 @@ pub(super) fn open_envelope(
     let opened = decrypt_unless_handled_or_deferred(ingest, keys, received);
     // Decrypting a view begins with the same check, so its body is not hashed again.
     let is_checked = matches!(opened, Ok(DecryptionOutcome::View(_)));
-    if received.arrival == ArrivalRoute::Fetched && !is_checked && !body_matches_header(ingest, received)? {
-        return Err(ReceiveError::Body);
+    if received.arrival == ArrivalRoute::Fetched && !is_checked {
+        let mut digester = received.header.terms().layout().digester();
+        io::copy(&mut received.body.reader(ingest)?, &mut digester).map_err(StoreError::of_stream)?;
+        received.header.check_digested(digester).map_err(|_| ReceiveError::Body)?;
     }
     opened
 }
@@ -233,12 +235,6 @@ fn has_own_object(ingest: &IngestService, index: LeafIndex, opening: &Opening) -
         }
     }
     Ok(false)
-}
-
-fn body_matches_header(ingest: &IngestService, received: &ReceivedEnvelope) -> Result<bool, ReceiveError> {
-    let mut digester = received.header.terms().layout().digester();
-    io::copy(&mut received.body.reader(ingest)?, &mut digester).map_err(StoreError::of_stream)?;
-    Ok(received.header.check_digested(digester).is_ok())
 }
 
 /// Decrypts a key grant, which gives this hub the key of an audience if it is one of the recipients.

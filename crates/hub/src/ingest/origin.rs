@@ -42,15 +42,7 @@ pub(super) fn verify_origin_and_drop_replaced(
         Err(fault) => fault,
     };
 
-    decide_retry_or_failure(ingest, record, fault)
-}
-
-/// Decides whether an unverified origin is tried again. A missing roster may still arrive; any other fault is final.
-fn decide_retry_or_failure(
-    ingest: &IngestService,
-    record: &ObjectRecord,
-    fault: OriginVerificationError,
-) -> Result<OriginCheckOutcome, StoreError> {
+    // Decide whether an unverified origin is tried again. A missing roster may still arrive; any other fault is final.
     let attempts_max = match fault {
         OriginVerificationError::Store(error) => return Err(error),
         OriginVerificationError::NoPartner(_) => ATTEMPTS_FOR_PARTNER,

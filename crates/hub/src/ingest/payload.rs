@@ -46,7 +46,12 @@ pub(super) fn verify_payload_or_defer_patch(
     // Parse the sender's publication record, which has the hash that the content must match.
     let share = match PublishShare::from_bytes(&opening.share) {
         Ok(share) => share,
-        Err(error) => return Ok(classify_share_error(error, opening)),
+        // A record from a later software version is unreadable for now. Any other fault makes it invalid.
+        Err(PublishShareError::Codec(error)) if error.is_unknown_content() => {
+            return Ok(unreadable_outcome("record", opening));
+        }
+        Err(PublishShareError::Kind(_)) => return Ok(unreadable_outcome("record", opening)),
+        Err(error) => return Ok(invalid_outcome(&error, opening)),
     };
 
     // The first bytes tell a patch or a compressed view from a plain one.
@@ -61,68 +66,26 @@ pub(super) fn verify_payload_or_defer_patch(
         let waiting = WaitingPatch { object: object_ref(received, &share), marking: share.marking, failure: None };
         return parse_patch(waiting, OpenedEnvelope { opening, payload });
     } else if is_compressed {
-        return decompress_and_verify(ingest, received, &share, OpenedEnvelope { opening, payload }, tee);
+        // A compressed view is expanded in memory, and then verified like a plain one.
+        if payload.len() > *compressed::VIEW_BYTES.end() {
+            return Ok(DecryptionOutcome::Invalid("a compressed view that is too large".to_owned(), opening));
+        }
+        match compressed::decompress(payload.into_vec()?.as_slice()) {
+            Ok(whole) => ViewSource { len: whole.len() as u64, reader: Box::new(io::Cursor::new(whole)), key: None },
+            Err(error) => return Ok(classify_view_error(error, opening)),
+        }
     } else {
         ViewSource { len: payload.len(), reader: Box::new(payload), key }
     };
 
-    verify_and_spool_payload(ingest, received, &share, opening, source, tee)
-}
-
-/// A publication record from a later software version is unreadable for now. Any other fault makes it invalid.
-fn classify_share_error(error: PublishShareError, opening: Opening) -> DecryptionOutcome {
-    match error {
-        PublishShareError::Codec(error) if error.is_unknown_content() => unreadable_outcome("record", opening),
-        PublishShareError::Kind(_) => unreadable_outcome("record", opening),
-        error => invalid_outcome(&error, opening),
-    }
-}
-
-/// Decompresses a view in memory, and then verifies it.
-fn decompress_and_verify(
-    ingest: &IngestService,
-    received: &ReceivedEnvelope,
-    share: &PublishShare,
-    opened: OpenedEnvelope<impl Read>,
-    tee: &mut dyn Write,
-) -> Result<DecryptionOutcome, ReceiveError> {
-    let OpenedEnvelope { opening, payload } = opened;
-    if payload.len() > *compressed::VIEW_BYTES.end() {
-        return Ok(DecryptionOutcome::Invalid("a compressed view that is too large".to_owned(), opening));
-    }
-
-    let source = match compressed::decompress(payload.into_vec()?.as_slice()) {
-        Ok(whole) => ViewSource { len: whole.len() as u64, reader: Box::new(io::Cursor::new(whole)), key: None },
-        Err(error) => return Ok(classify_view_error(error, opening)),
-    };
-    verify_and_spool_payload(ingest, received, share, opening, source, tee)
-}
-
-/// The bytes of a whole, uncompressed view.
-struct ViewSource<'a> {
-    len: u64,
-    reader: Box<dyn Read + 'a>,
-    /// The key with which these bytes encrypt to their envelope again.
-    key: Option<ObjectKey>,
-}
-
-/// Verifies received content (a view) against the root hash in `share`, the sender's publication record. Content
-/// can be large, so it is read once, and copied to the store and to `tee` on the way. The stored copy (the spool)
-/// is provisional, and is discarded if the object is refused.
-fn verify_and_spool_payload(
-    ingest: &IngestService,
-    received: &ReceivedEnvelope,
-    share: &PublishShare,
-    opening: Opening,
-    source: ViewSource<'_>,
-    tee: &mut dyn Write,
-) -> Result<DecryptionOutcome, ReceiveError> {
+    // Content can be large, so it is read once, and copied to the store and to `tee` on the way. The stored copy (the
+    // spool) is provisional, and is discarded if the object is refused.
     // The stored form begins with the publication record and the content's length.
-    let mut spool = ingest.store.objects.view_writer(&object_ref(received, share))?;
+    let mut spool = ingest.store.objects.view_writer(&object_ref(received, &share))?;
     stored_view::write_front(&opening.share, source.len, &mut spool).map_err(StoreError::of_stream)?;
 
     let mut reader = CopyingReader { from: source.reader, to: &mut spool, tee, fault: None };
-    let verification = ingest.catalog.proven.read_new_digested(&mut reader, share);
+    let verification = ingest.catalog.proven.read_new_digested(&mut reader, &share);
 
     // A failed write also ends the verification, but must not count against the view.
     if let Some(fault) = reader.fault {
@@ -133,7 +96,15 @@ fn verify_and_spool_payload(
     check_and_store_if_verified(ingest, received, opening, verification, |units| spool.finish(units, envelope))
 }
 
-/// Like [`verify_and_spool_payload`] for the result of a patch, which is in memory already.
+/// The bytes of a whole, uncompressed view.
+struct ViewSource<'a> {
+    len: u64,
+    reader: Box<dyn Read + 'a>,
+    /// The key with which these bytes encrypt to their envelope again.
+    key: Option<ObjectKey>,
+}
+
+/// Verifies and stores the result of a patch, which is in memory already.
 fn verify_whole_view(
     ingest: &IngestService,
     received: &ReceivedEnvelope,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_protocol::ids::{Binding, LeafIndex, LogId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{Binding, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::manifest::EndReason;
 use cresset_protocol::log::public::{CloseShare, DestructionStatus, EraseCause, ErasedExtent, PublicShare};
@@ -145,8 +145,14 @@ fn destroy_received_objects(
     let at = lifecycle.log.now();
     let are_holds_stated = Table::LeavingHoldsStated.open(&lifecycle.store).contains("")?;
 
-    // The legal reason for each object that must be kept.
-    let grounds = collect_hold_grounds(lifecycle, leaving)?;
+    // The legal reason for each object that must be kept. A hold in the decision to leave replaces an earlier one.
+    let mut grounds = BTreeMap::new();
+    for hold in lifecycle.sync.withdrawals.list_legal_holds()? {
+        grounds.insert(hold.uuid, hold.ground);
+    }
+    for hold in &leaving.holds {
+        grounds.insert(hold.object, hold.ground.clone());
+    }
 
     // The store visits each received object, and the closure decides what happens to it.
     let mut destruction = DestructionStatus::Complete;
@@ -168,21 +174,6 @@ fn destroy_received_objects(
     // Remember for a retry that the kept objects have their statements.
     Table::LeavingHoldsStated.open(&lifecycle.store).set("", &[])?;
     Ok(destruction)
-}
-
-/// Maps each object under a legal hold to its ground. A hold in the decision to leave replaces an earlier one.
-fn collect_hold_grounds(
-    lifecycle: &LifecycleService,
-    leaving: &LeaveDecision,
-) -> Result<BTreeMap<ObjectUuid, String>, LeavingError> {
-    let mut grounds = BTreeMap::new();
-    for hold in lifecycle.sync.withdrawals.list_legal_holds()? {
-        grounds.insert(hold.uuid, hold.ground);
-    }
-    for hold in &leaving.holds {
-        grounds.insert(hold.object, hold.ground.clone());
-    }
-    Ok(grounds)
 }
 
 /// Keeps an object under a legal `hold` and destroys any other, with a statement of that for the log.

@@ -247,7 +247,13 @@ async fn ensure_envelope_stored(
 ) -> Result<bool, StoreError> {
     let digest = header.digest();
     if lifecycle.store.envelopes.holds_envelope(&digest)? {
-        restore_envelope_row(&lifecycle.store, &digest)?;
+        // Restore the database row of an envelope whose body survived on disk, if that row is lost.
+        if lifecycle.store.envelopes.status(&digest)?.is_none()
+            && let Some(body) = lifecycle.store.envelopes.envelope(&digest)?
+        {
+            lifecycle.store.envelopes.take_back_envelope(&digest, body.into())?;
+        }
+
         return Ok(true);
     }
 
@@ -260,16 +266,6 @@ async fn ensure_envelope_stored(
     }
 
     Ok(false)
-}
-
-/// Restores the database row of an envelope whose body survived on disk, if that row is lost.
-fn restore_envelope_row(store: &Store, digest: &HeaderDigest) -> Result<(), StoreError> {
-    if store.envelopes.status(digest)?.is_none()
-        && let Some(body) = store.envelopes.envelope(digest)?
-    {
-        store.envelopes.take_back_envelope(digest, body.into())?;
-    }
-    Ok(())
 }
 
 /// Stores a fetched envelope. Returns false if it was erased on purpose, and so must not come back.

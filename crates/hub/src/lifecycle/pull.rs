@@ -162,12 +162,14 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
     {
         refuse_second_signer(lifecycle, newest)?;
         refuse_diverged_history(lifecycle, &peers, newest, initial_size).await?;
-        store_head(lifecycle, newest)?;
+
+        let head = lifecycle.sync.to_stored_head(&lifecycle.log.id, newest).ok_or(PullError::NobodyAhead)?;
+        cresset_tasks::block_in_place(|| lifecycle.store.logs.commit_head(&lifecycle.log.id, &head))?;
     }
 
     own_envelopes::mark_recovery_start(lifecycle, initial_size)?;
     fetch_missing_leaves(lifecycle, peers).await?;
-    clear_lost_mark(&lifecycle.store)?;
+    Table::LogLost.open(&lifecycle.store).set("", &[])?;
 
     // The restored database is older than these leaves, and has to catch up with what they record.
     cresset_tasks::block_in_place(|| stop_if_log_is_newer(&lifecycle.log));
@@ -177,18 +179,15 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
 
     let recovered_size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     tracing::info!(from = initial_size.0, to = recovered_size.0, ?settled, "recovered this hub's log from peers");
-    log_recovery_event(lifecycle, recovered_size)?;
-    own_envelopes::schedule_lost_envelope_fetch(lifecycle, recovered_size)?;
-    Ok(())
-}
 
-/// Tells the auditors which leaves came back from peers, in all attempts, because their private records may be lost.
-fn log_recovery_event(lifecycle: &LifecycleService, recovered_size: TreeSize) -> Result<(), StoreError> {
+    // Tell the auditors which leaves came back from peers, in all attempts, because their private records may be lost.
     if let Some(start) = own_envelopes::load_recovery_start(lifecycle)?
         && start < recovered_size.0
     {
         lifecycle.log.log_event(HubEvent::LogRecovery { from: TreeSize(start), to: recovered_size });
     }
+
+    own_envelopes::schedule_lost_envelope_fetch(lifecycle, recovered_size)?;
     Ok(())
 }
 
@@ -248,12 +247,6 @@ async fn refuse_diverged_history(
     Err(last_error)
 }
 
-fn store_head(lifecycle: &LifecycleService, checkpoint: &SignedCheckpoint) -> Result<(), PullError> {
-    let head = lifecycle.sync.to_stored_head(&lifecycle.log.id, checkpoint).ok_or(PullError::NobodyAhead)?;
-    cresset_tasks::block_in_place(|| lifecycle.store.logs.commit_head(&lifecycle.log.id, &head))?;
-    Ok(())
-}
-
 /// Fetches from one peer after the other until the log reaches the stored head. Fails if it stays incomplete.
 async fn fetch_missing_leaves(lifecycle: &Arc<LifecycleService>, peers: PeerHeads) -> Result<(), PullError> {
     update_log_recovery_status(lifecycle, None);
@@ -271,10 +264,6 @@ async fn fetch_missing_leaves(lifecycle: &Arc<LifecycleService>, peers: PeerHead
         return Err(last_error);
     }
     Ok(())
-}
-
-fn clear_lost_mark(store: &Store) -> Result<(), StoreError> {
-    Table::LogLost.open(store).set("", &[])
 }
 
 fn is_whole_log_lost(lifecycle: &LifecycleService) -> Result<bool, StoreError> {

@@ -20,7 +20,7 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::SlotShare;
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::objects::ObjectStatus;
 use serde::Serialize;
 
 use super::enrol::recovery::fingerprint;
@@ -32,6 +32,7 @@ use crate::ingest::WaitingPatch;
 use crate::log::status::{self, RecoveredEnvelopeCounts};
 use crate::log::{erasures, log_keys, opening_backup, opening_journal};
 use crate::policy::PolicyError;
+use crate::quarantine::for_each_object;
 use crate::state::orders::UNCONFIRMED_RESTORE;
 use crate::text::format_utc_time;
 
@@ -236,7 +237,13 @@ async fn recover_openings(
     let mut report = RecoveredOpenings::default();
 
     // Each hub is asked only for what the hubs before it could not supply.
-    let mut remaining = list_backup_candidates(lifecycle)?;
+    let mut remaining = Vec::new();
+    for_each_leaf(lifecycle, |index, leaf| {
+        if leaf.kind == LeafKind::Private {
+            remaining.push(BackupCandidate { index, leaf, header: HeaderDigest(leaf.binding.0) });
+        }
+        Ok(())
+    })?;
     for peer in lifecycle.network.full_peers() {
         remaining =
             restore_backups_from_hub(lifecycle, peer.hub, &remaining, recovery_keys, &mut report.backups).await?;
@@ -279,17 +286,6 @@ async fn restore_backups_from_hub(
     Ok(not_restored)
 }
 
-fn list_backup_candidates(lifecycle: &LifecycleService) -> Result<Vec<BackupCandidate>, StoreError> {
-    let mut out = Vec::new();
-    for_each_leaf(lifecycle, |index, leaf| {
-        if leaf.kind == LeafKind::Private {
-            out.push(BackupCandidate { index, leaf, header: HeaderDigest(leaf.binding.0) });
-        }
-        Ok(())
-    })?;
-    Ok(out)
-}
-
 /// Which candidates a hub stores, found by requesting one byte of each.
 async fn probe_stored_backups(
     lifecycle: &LifecycleService,
@@ -310,7 +306,12 @@ async fn restore_backup(
     candidate: &BackupCandidate,
     recovery_keys: &[EncryptionKeyPair],
 ) -> Result<bool, StoreError> {
-    let Some(envelope) = fetch_backup(lifecycle, hub, candidate).await else { return Ok(false) };
+    let bytes_max = DELIVERY_BYTES_MAX + HEADER_BYTES_MAX as u64 + 2;
+    let mut envelope = Vec::new();
+    if let Err(error) = lifecycle.network.fetch_envelope(hub, candidate.header, bytes_max, &mut envelope).await {
+        tracing::warn!(%hub, index = %candidate.index, %error, "cannot fetch a backup from the hub that stores it");
+        return Ok(false);
+    }
 
     // The peer is not trusted, so check that these are the bytes that our log names.
     let Some((header, body)) = opening_backup::from_stored_bytes(&lifecycle.log, &candidate.header, &envelope) else {
@@ -355,17 +356,6 @@ fn verify_and_store_backup(
     leaves.push(BackedUpLeaf { index: candidate.index, opening, audit });
     lifecycle.store.logs.put_backed_up(&lifecycle.log.id, &leaves)?;
     Ok(true)
-}
-
-/// Downloads an encrypted backup from `hub`. A failure is logged, and gives `None`.
-async fn fetch_backup(lifecycle: &LifecycleService, hub: HubId, candidate: &BackupCandidate) -> Option<Vec<u8>> {
-    let bytes_max = DELIVERY_BYTES_MAX + HEADER_BYTES_MAX as u64 + 2;
-    let mut envelope = Vec::new();
-    if let Err(error) = lifecycle.network.fetch_envelope(hub, candidate.header, bytes_max, &mut envelope).await {
-        tracing::warn!(%hub, index = %candidate.index, %error, "cannot fetch a backup from the hub that stores it");
-        return None;
-    }
-    Some(envelope)
 }
 
 /// Drops the backed-up openings that do not match the log.
@@ -428,7 +418,6 @@ fn for_each_leaf(
     Ok(())
 }
 
-const RECORDS_PER_READ: usize = 1_024;
 /// The most objects that one warning names. The service log has all.
 const NAMED_MAX: usize = 20;
 
@@ -469,7 +458,10 @@ fn describe_incomplete_objects(catalog: &Catalog) -> Result<Vec<String>, StoreEr
     let mut unknown_recipients =
         Loss::new("the record of the recipients is lost, so a restriction may miss hubs that got TLP:RED parts");
 
-    for_each_own_object(catalog, |uuid, copies| {
+    for_each_object(&catalog.store, |copies| {
+        let Some(own) = copies.iter().find(|copy| copy.standing == ObjectStatus::Own) else { return Ok(()) };
+        let uuid = &own.object.uuid;
+
         match catalog.current_version(uuid)? {
             CurrentVersion::Withdrawn(newest) if newest.is_content_lost() => lost.record_incomplete_object(uuid),
             _ if has_unknown_recipients(catalog, copies)? => unknown_recipients.record_incomplete_object(uuid),
@@ -482,31 +474,4 @@ fn describe_incomplete_objects(catalog: &Catalog) -> Result<Vec<String>, StoreEr
     })?;
 
     Ok([lost, partial, unknown_recipients].iter().filter_map(Loss::format_warning).collect())
-}
-
-/// Calls `visit` with the stored copies of each object that this hub has published.
-fn for_each_own_object(
-    catalog: &Catalog,
-    mut visit: impl FnMut(&ObjectUuid, &[ObjectRecord]) -> Result<(), StoreError>,
-) -> Result<(), StoreError> {
-    let mut next_page = Some(ObjectUuid([0; 16]));
-    while let Some(start) = next_page.take() {
-        let records = catalog.store.catalog.records_from(&start, RECORDS_PER_READ)?;
-
-        // Records are sorted by UUID, so each chunk holds the copies of one object.
-        for copies in records.chunk_by(|one, other| one.object.uuid == other.object.uuid) {
-            let Some(uuid) = copies.first().map(|copy| copy.object.uuid) else { continue };
-            next_page = next_uuid(&uuid);
-            if copies.iter().any(|copy| copy.standing == ObjectStatus::Own) {
-                visit(&uuid, copies)?;
-            }
-        }
-    }
-    Ok(())
-}
-
-/// The UUID that follows in byte order, or `None` after the last one.
-fn next_uuid(uuid: &ObjectUuid) -> Option<ObjectUuid> {
-    let next = u128::from_be_bytes(uuid.0).checked_add(1)?;
-    Some(ObjectUuid(next.to_be_bytes()))
 }

@@ -41,24 +41,20 @@ fn retry_full_disk(lifecycle: &LifecycleService) -> Result<(), StoreError> {
 
 async fn repair_gaps(lifecycle: &Arc<LifecycleService>) -> Result<(), StoreError> {
     for (log, range) in cresset_tasks::block_in_place(|| lifecycle.store.logs.gaps())? {
-        repair_gap(lifecycle, log, range).await;
+        // Fetch the leaves of one gap from peers.
+        let filler =
+            GapFiller { store: &lifecycle.store, network: &lifecycle.network, consortium: lifecycle.log.consortium };
+        let is_filled = filler.fill(log, range, FILL_TIMEOUT).await;
+        if !is_filled || log != lifecycle.log.id {
+            continue;
+        }
+
+        // The recovered leaves may include a WITHDRAW or ERASE.
+        if let Err(error) = cresset_tasks::block_in_place(|| erasures::apply_new_erasures(&lifecycle.log)) {
+            tracing::error!(%error, "cannot apply the erasures in the recovered leaves");
+        }
     }
     Ok(())
-}
-
-/// Fetches the leaves of one gap from peers.
-async fn repair_gap(lifecycle: &LifecycleService, log: LogId, range: Range<u64>) {
-    let filler =
-        GapFiller { store: &lifecycle.store, network: &lifecycle.network, consortium: lifecycle.log.consortium };
-    let is_filled = filler.fill(log, range, FILL_TIMEOUT).await;
-    if !is_filled || log != lifecycle.log.id {
-        return;
-    }
-
-    // The recovered leaves may include a WITHDRAW or ERASE.
-    if let Err(error) = cresset_tasks::block_in_place(|| erasures::apply_new_erasures(&lifecycle.log)) {
-        tracing::error!(%error, "cannot apply the erasures in the recovered leaves");
-    }
 }
 
 /// Waits for a fatal database error, then at least `pause`, then until the disk works again. The database must then be reopened.

@@ -107,7 +107,12 @@ fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Res
     for planned in &mut plans {
         planned.seed = view.seed().cloned();
         planned.store_unreleased = was_kept_at_home;
-        carry_over_approval(planned, &original);
+
+        // Keep the original approval, which is valid only if the same units go to the same hubs.
+        planned.plan.audit.approval = original.approval.clone();
+        if planned.plan.audit.check_approval().is_err() {
+            planned.plan.audit.approval = None;
+        }
     }
 
     // Log the new decision, and send the object.
@@ -125,14 +130,6 @@ fn republish_import(
         imported::plan_imports(&lifecycle.publisher, vec![foreign], parameters).map_err(classify_publish_error)?;
     let plans = results.into_iter().collect::<Result<_, _>>().map_err(classify_publish_error)?;
     execute_plans(lifecycle, plans, parameters)
-}
-
-/// Keeps the original approval, which is valid only if the same units go to the same hubs.
-fn carry_over_approval(planned: &mut PlannedPublish, original: &ReleaseAudit) {
-    planned.plan.audit.approval = original.approval.clone();
-    if planned.plan.audit.check_approval().is_err() {
-        planned.plan.audit.approval = None;
-    }
 }
 
 fn execute_plans(

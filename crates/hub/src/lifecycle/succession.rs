@@ -10,7 +10,6 @@ use cresset_protocol::log::manifest::{EndReason, LogManifest, PreviousGeneration
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_provenance::StoreError;
-use cresset_provenance::log_writer::LogKeyNames;
 use cresset_token::{KeyStore, KeyStoreError};
 use thiserror::Error;
 
@@ -87,20 +86,6 @@ async fn create_next_generation(
     });
 
     // The request asks the consortium's officers to put the new log on the member list.
-    let request = sign_succession_request(lifecycle, keys, &names, &manifest)?;
-
-    // Keep the manifest. The hub switches to it at a restart, once it is listed.
-    lifecycle.log.data_dir.add_next_manifest(&manifest)?;
-    Ok(NextGeneration { request: request.to_bytes(), manifest, before })
-}
-
-/// Signs the request for the log that `manifest` describes, whose keys have these `names`.
-fn sign_succession_request(
-    lifecycle: &LifecycleService,
-    keys: &dyn KeyStore,
-    names: &LogKeyNames,
-    manifest: &Canonical<LogManifest>,
-) -> Result<SuccessionRequest, SuccessionError> {
     // The listed authentication key shows who asks, and the new log keys prove their possession.
     let message = SuccessionRequest::signing_bytes(manifest.bytes());
     let authentication = cresset_tasks::block_in_place(|| find_authentication_key_name(lifecycle, keys))?;
@@ -108,10 +93,13 @@ fn sign_succession_request(
         Ok(SuccessionRequest {
             manifest: manifest.bytes().to_vec(),
             authentication: keys.sign_ml_dsa_65(&authentication, &message)?,
-            log: log_keys::sign(keys, names, &message)?,
+            log: log_keys::sign(keys, &names, &message)?,
         })
     })?;
-    Ok(request)
+
+    // Keep the manifest. The hub switches to it at a restart, once it is listed.
+    lifecycle.log.data_dir.add_next_manifest(&manifest)?;
+    Ok(NextGeneration { request: request.to_bytes(), manifest, before })
 }
 
 /// Returns once the roster lists the requested next log generation.

@@ -63,7 +63,15 @@ impl QuarantineEffects {
             }
             Ok(())
         })?;
-        effects.count_fallbacks(publisher, &updated)?;
+
+        for uuids in updated.chunks(CURRENTS_PER_READ) {
+            for (uuid, current) in uuids.iter().zip(publisher.store().catalog.currents(uuids)?) {
+                match current.live() {
+                    Some(_) => effects.reverted += 1,
+                    None => effects.not_reverted.push(*uuid),
+                }
+            }
+        }
 
         let pending = withdrawals.list_pending_destructions(&quarantine.hub)?;
         let copies = pending.iter().filter(|case| case.destroyed.is_none()).filter_map(|case| case.object);
@@ -71,18 +79,6 @@ impl QuarantineEffects {
         let envelopes = withdrawals.count_kept_envelopes()?.remove(&quarantine.hub).unwrap_or(0);
         effects.awaiting_confirmation = withdrawn.len() as u64 + envelopes;
         Ok(effects)
-    }
-
-    fn count_fallbacks(&mut self, publisher: &Publisher, updated: &[ObjectUuid]) -> Result<(), StoreError> {
-        for uuids in updated.chunks(CURRENTS_PER_READ) {
-            for (uuid, current) in uuids.iter().zip(publisher.store().catalog.currents(uuids)?) {
-                match current.live() {
-                    Some(_) => self.reverted += 1,
-                    None => self.not_reverted.push(*uuid),
-                }
-            }
-        }
-        Ok(())
     }
 
     fn add_own_dependents(

@@ -31,6 +31,7 @@ use crate::withdrawal::Withdrawals;
 pub use effects::QuarantineEffects;
 pub(crate) use filter::QuarantineFilter;
 pub(crate) use notices::retry_notices_periodically;
+pub(crate) use records::for_each_object;
 
 /// How far ahead of this hub's clock a quarantine may begin, for a time that was rounded or read from another clock.
 const FUTURE_TOLERANCE_S: u64 = 60;
@@ -102,6 +103,10 @@ impl QuarantineService {
             tracing::warn!(%error, "cannot read the declared sites again yet");
         });
         self.publisher.log().log_event(HubEvent::PeerOrder { hub, order });
-        notices::append_pending_notices_or_warn(&self.publisher);
+
+        // A failure must not fail the order, which is in force.
+        if let Err(error) = notices::append_pending_notices(&self.publisher) {
+            tracing::warn!(%error, "cannot tell polling clients of a quarantine or its end yet; the hub keeps trying");
+        }
     }
 }

@@ -26,14 +26,7 @@ pub(crate) async fn retry_notices_periodically(publisher: Arc<Publisher>, job: J
     job.repeat(Next::After(RETRY_PERIOD), || append_pending_notices(&publisher)).await;
 }
 
-/// Adds the notices that are due. A failure must not fail the order, which is in force.
-pub(super) fn append_pending_notices_or_warn(publisher: &Publisher) {
-    if let Err(error) = append_pending_notices(publisher) {
-        tracing::warn!(%error, "cannot tell polling clients of a quarantine or its end yet; the hub keeps trying");
-    }
-}
-
-fn append_pending_notices(publisher: &Publisher) -> Result<(), StoreError> {
+pub(super) fn append_pending_notices(publisher: &Publisher) -> Result<(), StoreError> {
     let _appending = publisher.catalog().notice_lock.lock();
     let snapshot = publisher.log().membership.snapshot();
     let Some(newest) = snapshot.quarantine_transitions.last() else { return Ok(()) };

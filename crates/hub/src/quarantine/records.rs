@@ -7,7 +7,7 @@ use cresset_provenance::{Store, StoreError};
 const RECORDS_PER_READ: usize = 4_096;
 
 /// Calls `visit` with the records of each object.
-pub(super) fn for_each_object(
+pub(crate) fn for_each_object(
     store: &Store,
     mut visit: impl FnMut(&[ObjectRecord]) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {

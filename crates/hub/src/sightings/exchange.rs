@@ -175,23 +175,20 @@ fn publish_and_mark_forwarded(
     planned.retain(|planned| !planned.plan.releases_nothing());
 
     for outcome in publish::execute_plans(&service.publisher, planned, &parameters) {
-        fail_if_transient(outcome)?;
+        // Fail after a temporary failure, so that the sightings stay due. After a final refusal they are not tried again.
+        match outcome {
+            ExecutionOutcome::Published(published) if !is_append_accepted(&published.answer) => {
+                return Err(ServiceError::busy());
+            }
+            ExecutionOutcome::Refused(_, error) if error.is_transient() => return Err(error.into()),
+            ExecutionOutcome::Refused(_, error) => {
+                tracing::warn!(%error, "cannot release sightings; they stay at this hub")
+            }
+            ExecutionOutcome::Published(_) | ExecutionOutcome::Unreleased(_) => {}
+        }
     }
 
     Ok(service.store.sightings.settle_sightings(&names)?)
-}
-
-/// Fails after a temporary failure, so that the sightings stay due. After a final refusal they are not tried again.
-fn fail_if_transient(outcome: ExecutionOutcome) -> Result<(), ServiceError> {
-    match outcome {
-        ExecutionOutcome::Published(published) if !is_append_accepted(&published.answer) => Err(ServiceError::busy()),
-        ExecutionOutcome::Refused(_, error) if error.is_transient() => Err(error.into()),
-        ExecutionOutcome::Refused(_, error) => {
-            tracing::warn!(%error, "cannot release sightings; they stay at this hub");
-            Ok(())
-        }
-        ExecutionOutcome::Published(_) | ExecutionOutcome::Unreleased(_) => Ok(()),
-    }
 }
 
 /// Which hubs one release gave each unit to.
@@ -236,7 +233,10 @@ impl SightingRoutes {
             service.store.catalog.current(event)?.live().filter(|record| record.format != SIGHTINGS_MEDIA_TYPE);
         let routes = match newest {
             Some(record) if record.origin == service.me => Self::find_for_own_event(service, event, sighted),
-            Some(record) => Self::find_for_received_event(service, &record, sighted),
+
+            // For another hub's event, sightings go only to the owner: this hub does not know who else has the attribute.
+            Some(record) => build_attribute_routes(service, &record, sighted, |_| [record.origin].into())
+                .map(|attributes| Self { is_own: false, attributes }),
             None => Ok(Self::default()),
         };
 
@@ -260,18 +260,6 @@ impl SightingRoutes {
         let recipients =
             |unit: usize| BTreeSet::from_iter(tables.iter().flat_map(|table| table.list_hubs_given_unit(unit)));
         Ok(Self { is_own: true, attributes: build_attribute_routes(service, &record, sighted, recipients)? })
-    }
-
-    /// For another hub's event, sightings go only to the owner: this hub does not know who else has the attribute.
-    fn find_for_received_event(
-        service: &SightingService,
-        record: &ObjectRecord,
-        sighted: &[SearchTerm],
-    ) -> Result<Self, ServiceError> {
-        Ok(Self {
-            is_own: false,
-            attributes: build_attribute_routes(service, record, sighted, |_| [record.origin].into())?,
-        })
     }
 
     /// Decides where a sighting (a report about an indicator, such as "seen") is forwarded, and under which

@@ -201,38 +201,27 @@ impl SightingService {
             // Only indicators meant for detection matter. A TLP:RED one must not affect a value that is shared more
             // widely.
             if indicator.to_detect && indicator.marking.tlp != Tlp::Red {
-                values.extend(self.build_false_positive_per_value(&record, reported, indicator)?);
+                // Each value gets a record, unless the report is from another hub.
+                let SightingReporter::Account { organisation, .. } = reported.reporter else { continue };
+
+                // The record outlives the attribute, so it holds only keyed hashes of the value.
+                for value in canonical_values(indicator) {
+                    values.push(FalsePositive {
+                        sighting: reported.sighting.uuid,
+                        event: record.object.uuid,
+                        organisation,
+                        authority: reported.authority,
+
+                        // A report cannot be dated later than its arrival.
+                        reported: reported.sighting.seen.min(reported.stored),
+                        origin: record.origin,
+                        stored: record.stored,
+                        marking: indicator.marking.clone(),
+                        digest: self.publisher.suppressions().key.value_digest(&value),
+                        locator: self.catalog.build_locator(&value)?,
+                    });
+                }
             }
-        }
-        Ok(values)
-    }
-
-    /// One record for each value of a reported indicator in `event`. Empty for a report from another hub.
-    fn build_false_positive_per_value(
-        &self,
-        event: &ObjectRecord,
-        reported: &ReportedSighting,
-        indicator: &Indicator,
-    ) -> Result<Vec<FalsePositive>, StoreError> {
-        let SightingReporter::Account { organisation, .. } = reported.reporter else { return Ok(Vec::new()) };
-
-        // The record outlives the attribute, so it holds only keyed hashes of the value.
-        let mut values = Vec::new();
-        for value in canonical_values(indicator) {
-            values.push(FalsePositive {
-                sighting: reported.sighting.uuid,
-                event: event.object.uuid,
-                organisation,
-                authority: reported.authority,
-
-                // A report cannot be dated later than its arrival.
-                reported: reported.sighting.seen.min(reported.stored),
-                origin: event.origin,
-                stored: event.stored,
-                marking: indicator.marking.clone(),
-                digest: self.publisher.suppressions().key.value_digest(&value),
-                locator: self.catalog.build_locator(&value)?,
-            });
         }
         Ok(values)
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_provenance::objects::{ObjectRef, ObjectStatus};
+use cresset_provenance::objects::ObjectStatus;
 
 use super::DataSubjectService;
 use super::received::{CopyErasureOutcome, ErasureTrigger};
@@ -78,17 +78,12 @@ impl DataSubjectService {
             }
 
             if is_locally_redacted_copy(record) {
-                self.drop_emptied_copies_of_version(&record.object)?;
+                // Drop the erased copies of a version that would hide a fuller one.
+                let copies = self.publisher.store().catalog.object_records(&record.object.uuid)?;
+                for copy in copies.iter().filter(|copy| copy.object.version == record.object.version) {
+                    self.drop_if_fuller_copy_exists(copy)?;
+                }
             }
-        }
-        Ok(())
-    }
-
-    /// Drops the erased copies of a version that would hide a fuller one.
-    fn drop_emptied_copies_of_version(&self, object: &ObjectRef) -> Result<(), ServiceError> {
-        let copies = self.publisher.store().catalog.object_records(&object.uuid)?;
-        for copy in copies.iter().filter(|copy| copy.object.version == object.version) {
-            self.drop_if_fuller_copy_exists(copy)?;
         }
         Ok(())
     }

@@ -158,7 +158,12 @@ impl DataSubjectService {
             // that the rest is never lost and no MISP server permanently deletes the event in between.
             if is_served {
                 let result = self.republish(uuid, needle, &request.rest, user, &mut erased);
-                erased.obstacle = extract_refusal_message(result)?;
+
+                // An `Invalid` error concerns one object and is only reported. Other errors end the request.
+                match result {
+                    Err(error) if error.kind == ErrorKind::Invalid => erased.obstacle = Some(error.message),
+                    result => result?,
+                }
             }
 
             // A failed correction must not destroy the object.
@@ -167,7 +172,10 @@ impl DataSubjectService {
             }
 
             // Tell the other hubs to drop the affected versions, and destroy our own copies.
-            self.withdraw_own_versions(uuid, newest, &request.reason, user)?;
+            let withdrawal =
+                LocalWithdrawalRequest::new(*uuid, Class::PersonalData, &request.reason, &format!("user {user}"));
+            self.withdrawals.withdraw_up_to(&withdrawal, self.last_possibly_affected_version(uuid, newest)?)?;
+
             erased.withdrawn = true;
             self.destroy_own_versions(uuid, newest, &mut erased)?;
         }
@@ -177,19 +185,6 @@ impl DataSubjectService {
             self.erase_received_copies(&received, needle, &mut erased)?;
         }
         Ok(erased)
-    }
-
-    /// Withdraws, as personal data, every own version that may contain a value that was last found in `newest`.
-    fn withdraw_own_versions(
-        &self,
-        uuid: &ObjectUuid,
-        newest: ObjectVersion,
-        reason: &str,
-        user: u32,
-    ) -> Result<(), ServiceError> {
-        let withdrawal = LocalWithdrawalRequest::new(*uuid, Class::PersonalData, reason, &format!("user {user}"));
-        self.withdrawals.withdraw_up_to(&withdrawal, self.last_possibly_affected_version(uuid, newest)?)?;
-        Ok(())
     }
 
     /// Destroys this hub's versions up to `last` now, without waiting for the deadline of their withdrawal.
@@ -339,15 +334,6 @@ impl ErasedObject {
             DestructionOutcome::Destroyed => drop(self.destroyed.insert(record.object.version.0)),
             DestructionOutcome::Held(ground) => self.legal_hold = Some(ground),
         }
-    }
-}
-
-/// The message of an `Invalid` error, which concerns one object and is only reported. Other errors end the request.
-fn extract_refusal_message(result: Result<(), ServiceError>) -> Result<Option<String>, ServiceError> {
-    match result {
-        Ok(()) => Ok(None),
-        Err(error) if error.kind == ErrorKind::Invalid => Ok(Some(error.message)),
-        Err(error) => Err(error),
     }
 }
 

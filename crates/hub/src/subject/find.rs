@@ -113,7 +113,16 @@ impl DataSubjectService {
         // Add who has read the matching objects, according to the access log.
         self.add_readers_from_access_log(&mut findings.objects)?;
         if findings.next.is_none() {
-            self.search_non_object_data(&needle, &mut findings)?;
+            // Search everything that is not an object, and list what no search can cover.
+            self.search_and_erase_selected_items(&needle, &mut |item| {
+                findings.items.push(item);
+
+                // Only list the item; `true` would erase it.
+                Ok(false)
+            })?;
+            findings.unseen = UNSEEN.map(str::to_owned).into();
+            self.report_kept_and_unsearched_tables(&needle, &mut findings)?;
+            findings.unseen.extend(self.describe_unsearched_attachments()?);
         }
         Ok(findings)
     }
@@ -148,24 +157,6 @@ impl DataSubjectService {
             }
             findings.searched += 1;
         }
-        Ok(())
-    }
-
-    /// Searches everything that is not an object, and lists what no search can cover.
-    fn search_non_object_data(
-        &self,
-        needle: &SubjectValueMatcher,
-        findings: &mut SubjectSearchResults,
-    ) -> Result<(), ServiceError> {
-        self.search_and_erase_selected_items(needle, &mut |item| {
-            findings.items.push(item);
-
-            // Only list the item; `true` would erase it.
-            Ok(false)
-        })?;
-        findings.unseen = UNSEEN.map(str::to_owned).into();
-        self.report_kept_and_unsearched_tables(needle, findings)?;
-        findings.unseen.extend(self.describe_unsearched_attachments()?);
         Ok(())
     }
 
@@ -246,57 +237,26 @@ impl DataSubjectService {
         };
 
         // Objects that were made from this one may be affected too.
-        found.derived = self.list_derived_objects(&uuid, &own_hits)?;
+        if let Some(newest) = own_hits.iter().map(|hit| hit.record.object.version).max() {
+            found.derived =
+                publisher.find_dependents_to_withdraw(&uuid, newest)?.iter().map(ObjectUuid::hyphenated).collect();
+        }
 
-        self.add_recipient_hubs_and_accounts(&uuid, &own_hits, &snapshot, &mut found)?;
-
-        self.preview_erasure(&uuid, hits, needle, rest, &mut found)?;
-        Ok(Some(found))
-    }
-
-    /// Adds the hubs and the local accounts that got the object to `found`.
-    fn add_recipient_hubs_and_accounts(
-        &self,
-        uuid: &ObjectUuid,
-        own_hits: &[&MatchingVersion],
-        snapshot: &MembershipSnapshot,
-        found: &mut SubjectObjectMatch,
-    ) -> Result<(), ServiceError> {
-        for hub in self.find_receiving_hubs(uuid, own_hits)? {
-            found.hubs.insert(format_hub_name(snapshot, &hub));
+        for hub in self.find_receiving_hubs(&uuid, &own_hits)? {
+            found.hubs.insert(format_hub_name(&snapshot, &hub));
         }
         for gateway in &self.gateways {
-            found.accounts.extend(gateway.recipients(uuid)?);
+            found.accounts.extend(gateway.recipients(&uuid)?);
         }
-        Ok(())
-    }
 
-    /// Lists the objects that would be withdrawn together with the matching own versions.
-    fn list_derived_objects(
-        &self,
-        uuid: &ObjectUuid,
-        own_hits: &[&MatchingVersion],
-    ) -> Result<Vec<String>, ServiceError> {
-        let Some(newest) = own_hits.iter().map(|hit| hit.record.object.version).max() else { return Ok(Vec::new()) };
-        Ok(self.publisher.find_dependents_to_withdraw(uuid, newest)?.iter().map(ObjectUuid::hyphenated).collect())
-    }
-
-    /// Makes a trial run, which shows the operator in advance whether the rest of the object can be kept.
-    fn preview_erasure(
-        &self,
-        uuid: &ObjectUuid,
-        hits: &[MatchingVersion],
-        needle: &SubjectValueMatcher,
-        rest: &RemainderAction,
-        found: &mut SubjectObjectMatch,
-    ) -> Result<(), ServiceError> {
-        if found.own && found.served && !self.should_republish_site_declaration(uuid, rest) {
-            found.obstacle = self.prepare_next_version(uuid, needle, rest).err().map(|error| error.message);
+        // Make a trial run, which shows the operator in advance whether the rest of the object can be kept.
+        if found.own && found.served && !self.should_republish_site_declaration(&uuid, rest) {
+            found.obstacle = self.prepare_next_version(&uuid, needle, rest).err().map(|error| error.message);
         }
         if !found.own && found.served && !matches!(rest, RemainderAction::Replace(_)) {
             found.keeps_rest = self.can_redact_newest(hits, needle)?;
         }
-        Ok(())
+        Ok(Some(found))
     }
 
     /// Returns the hubs to which this hub sent the personal data that was found in `own_hits`, the matching

@@ -21,8 +21,6 @@ use crate::publish::erasure::{RedactedView, contains_matching_value};
 use crate::tables::Table;
 use crate::withdrawal::DestructionOutcome;
 
-
-
 /// The name of the stash that holds a redacted copy's record, share and payload.
 const REST: &str = Table::StashedCopy.prefix();
 
@@ -67,7 +65,11 @@ impl DataSubjectService {
         let Some(view) = catalog.open_if_readable(object)?.filter(is_hit) else { return Ok(None) };
         let rest = self.build_redacted_copy(&record, &view, needle)?;
 
-        self.add_to_ledger_if_needed(object, trigger)?;
+        // The ledger has the erasure repeated after a restore, or when a legal hold ends.
+        // Without a hold, an automatic erasure needs no entry: arrivals are screened again after a restore.
+        if trigger == ErasureTrigger::Operator || self.withdrawals.find_legal_hold(&object.uuid)?.is_some() {
+            self.ledger.add(*object).map_err(ServiceError::internal)?;
+        }
 
         // If no redacted version could be built, the whole copy goes.
         let Some(rest) = rest else { return self.erase_entire_copy(record).map(Some) };
@@ -79,15 +81,6 @@ impl DataSubjectService {
         let outcome = self.replace_with_redacted_copy(&record, &rest)?;
         *is_unfinished = false;
         Ok(Some(outcome))
-    }
-
-    /// Lists an erasure in the ledger, so that it is repeated after a restore, or when a legal hold ends.
-    fn add_to_ledger_if_needed(&self, object: &ObjectRef, trigger: ErasureTrigger) -> Result<(), ServiceError> {
-        // Without a hold, an automatic erasure needs no entry: arrivals are screened again after a restore.
-        if trigger == ErasureTrigger::Operator || self.withdrawals.find_legal_hold(&object.uuid)?.is_some() {
-            self.ledger.add(*object).map_err(ServiceError::internal)?;
-        }
-        Ok(())
     }
 
     /// Destroys a copy of which nothing can stay.

@@ -7,7 +7,6 @@ use std::collections::{BTreeSet, HashSet};
 
 use cresset_interop::fingerprint;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
-use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
@@ -159,14 +158,11 @@ impl SuppressionService {
             return Ok(false);
         }
 
-        match self.catalog.store.logs.entries(&first.log, first.index.0..last.index.0) {
-            Err(StoreError::Gap { .. }) => Ok(false),
-            entries => self.has_opened_all_releases_in(first, &entries?),
-        }
-    }
+        let entries = match self.catalog.store.logs.entries(&first.log, first.index.0..last.index.0) {
+            Err(StoreError::Gap { .. }) => return Ok(false),
+            entries => entries?,
+        };
 
-    /// Whether this hub has opened a view of each release that ends within `entries`, which begin at the copy `first`.
-    fn has_opened_all_releases_in(&self, first: &ObjectRef, entries: &[Entry]) -> Result<bool, StoreError> {
         let store = &self.catalog.store;
 
         // The views of one release are adjacent, apart from their key grants.

@@ -142,19 +142,7 @@ impl SuppressionIndex {
             return Vec::new();
         }
 
-        let mut names = Vec::new();
-        for (entry, version) in self.list_in_eviction_order() {
-            if excess == 0 {
-                break;
-            }
-            excess = excess.saturating_sub(version.digest_count());
-            names.push(entry.name.clone());
-        }
-        names
-    }
-
-    /// The entries of withdrawn versions, the most dispensable first.
-    fn list_in_eviction_order(&self) -> Vec<(&SuppressionEntry, &WithdrawnVersionDigests)> {
+        // The entries of withdrawn versions, the most dispensable first.
         let mut versions = Vec::new();
         for (position, entry) in self.entries.iter().enumerate() {
             versions.extend(self.withdrawn_version_at(position).map(|version| (entry, version)));
@@ -162,7 +150,16 @@ impl SuppressionIndex {
         versions.sort_by_key(|(entry, version)| {
             (version.is_newest, version.class.0 != WithdrawReason::Error, entry.changed)
         });
-        versions
+
+        let mut names = Vec::new();
+        for (entry, version) in versions {
+            if excess == 0 {
+                break;
+            }
+            excess = excess.saturating_sub(version.digest_count());
+            names.push(entry.name.clone());
+        }
+        names
     }
 
     fn build_matcher(&self, matched: MatchedValues) -> Arc<SubjectValueMatcher> {

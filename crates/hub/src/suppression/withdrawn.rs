@@ -197,7 +197,10 @@ impl WithdrawnVersionDigests {
 
             // Only the newest version is compared as a whole, because a correction may revert to an earlier one.
             if is_personal && self.is_newest {
-                self.add_title_and_detail_digests(key, schema, &unit);
+                // Add the title and the other details of a unit.
+                for (digest, is_title) in key.digest_unit_details(schema, &unit) {
+                    if is_title { self.title = Some(digest) } else { self.details.push(digest) }
+                }
             }
         }
 
@@ -240,13 +243,6 @@ impl WithdrawnVersionDigests {
             }
             Fingerprint::Value { is_personal, .. } => is_personal && self.is_personal_data_withdrawal(),
             Fingerprint::Text(_) => false,
-        }
-    }
-
-    /// Adds the title and the other details of a unit.
-    fn add_title_and_detail_digests(&mut self, key: &SuppressionKey, schema: &dyn Schema, unit: &Unit) {
-        for (digest, is_title) in key.digest_unit_details(schema, unit) {
-            if is_title { self.title = Some(digest) } else { self.details.push(digest) }
         }
     }
 }

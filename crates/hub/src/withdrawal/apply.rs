@@ -92,8 +92,14 @@ impl Withdrawals {
 
         let mut cases = CasesByLeaf::new();
         for (withdrawal, copy) in withdrawn {
+            // The existing case of a withdrawn leaf, from the current batch or else from the store.
+            let existing = match cases.get(&(withdrawal.log, withdrawal.index)) {
+                Some(case) => Some(case.clone()),
+                None => WithdrawalCase::get(&self.store, &withdrawal.log, withdrawal.index)?,
+            };
+
             // Starting a case also adds the hiding of its copy to `update`.
-            let case = match self.find_case(&cases, &withdrawal)? {
+            let case = match existing {
                 Some(existing) => escalate_case(existing, &withdrawal),
                 None => Some(self.hide_copy_and_build_case(origin, &withdrawal, copy, now, update)?),
             };
@@ -113,18 +119,6 @@ impl Withdrawals {
         self.revision.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// The existing case of a withdrawn leaf, from the current batch or else from the store.
-    fn find_case(
-        &self,
-        batch: &CasesByLeaf,
-        withdrawal: &LoggedWithdrawal,
-    ) -> Result<Option<WithdrawalCase>, StoreError> {
-        match batch.get(&(withdrawal.log, withdrawal.index)) {
-            Some(case) => Ok(Some(case.clone())),
-            None => WithdrawalCase::get(&self.store, &withdrawal.log, withdrawal.index),
-        }
-    }
-
     /// Handles the first withdrawal of something that the hub `origin` has published. Adds the hiding of our
     /// `copy`, if we have one, to `update`. Returns the new case, the record that tracks the copy until it is
     /// destroyed.
@@ -138,7 +132,11 @@ impl Withdrawals {
     ) -> Result<WithdrawalCase, StoreError> {
         let LoggedWithdrawal { log, index, class, at, needs_person } = *withdrawal;
         if let Some(record) = &copy {
-            self.queue_hiding_and_acknowledgement(record, update)?;
+            self.hide_in_batch(record, update)?;
+            if record.origin != self.log.me {
+                let statement = SlotStatement::Ack { target: self.load_leaf_of_copy(record)?, at: self.log.now() };
+                update.statements.push(codec::encode(&statement));
+            }
         }
 
         // If it is still waiting to be downloaded or decrypted, drop that work.
@@ -189,19 +187,6 @@ impl Withdrawals {
 
         let Some(copy) = copy else { return Ok(None) };
         Ok(self.publisher.catalog().load_import_record(&copy.uuid)?.map(|import| import.partner))
-    }
-
-    fn queue_hiding_and_acknowledgement(
-        &self,
-        record: &ObjectRecord,
-        update: &mut WithdrawalBatch,
-    ) -> Result<(), StoreError> {
-        self.hide_in_batch(record, update)?;
-        if record.origin != self.log.me {
-            let statement = SlotStatement::Ack { target: self.load_leaf_of_copy(record)?, at: self.log.now() };
-            update.statements.push(codec::encode(&statement));
-        }
-        Ok(())
     }
 
     /// Stops serving one stored version, and keeps it.

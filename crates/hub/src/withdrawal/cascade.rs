@@ -129,7 +129,14 @@ impl Withdrawals {
         // Nobody has declared the inputs of received objects and of annotations here, so find them first. If no
         // derived object is known even then, there is nothing to check.
         self.record_and_enforce_received_inputs(received)?;
-        self.record_and_enforce_annotation_inputs(&own)?;
+
+        // Discover the inputs of those local annotations that declare none.
+        for record in own.iter().filter(|record| is_annotation(&record.object.uuid)) {
+            if lineage::load_sources(&self.store, &record.object.uuid, record.object.version)?.is_none() {
+                self.record_inputs_and_enforce_restrictions(record)?;
+            }
+        }
+
         if dependents::has_no_derived_objects(&self.store)? {
             return Ok(());
         }
@@ -148,16 +155,6 @@ impl Withdrawals {
         // An input of an own version may have been withdrawn before that version was signed.
         for record in own {
             self.withdraw_if_inputs_restricted(record)?;
-        }
-        Ok(())
-    }
-
-    /// Discovers the inputs of those local annotations that declare none.
-    fn record_and_enforce_annotation_inputs(&self, own: &[&ObjectRecord]) -> Result<(), ServiceError> {
-        for record in own.iter().filter(|record| is_annotation(&record.object.uuid)) {
-            if lineage::load_sources(&self.store, &record.object.uuid, record.object.version)?.is_none() {
-                self.record_inputs_and_enforce_restrictions(record)?;
-            }
         }
         Ok(())
     }

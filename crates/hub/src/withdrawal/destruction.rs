@@ -152,7 +152,16 @@ impl Withdrawals {
             outcomes.extend(self.queue_copy_destruction_unless_held(record, unheld, &mut erasure)?);
         }
 
-        self.commit_erasure(erasure)?;
+        let Erasure { update, own_copies, mut envelopes, .. } = erasure;
+
+        // Log the ERASE leaves first, so that a hub restored from a backup destroys its copy again.
+        let own_envelopes = self.log_own_erasures(&own_copies, cause, now)?;
+        envelopes.extend(own_envelopes);
+
+        self.store.envelopes.erase_envelopes(&envelopes)?;
+        if !update.cursors.is_empty() {
+            self.store.update(update)?;
+        }
         Ok(outcomes)
     }
 
@@ -171,7 +180,12 @@ impl Withdrawals {
         };
 
         if let Some(hold) = self.find_legal_hold(&copy.object.uuid)? {
-            self.hide_and_record_legal_hold(&record, &hold.ground, erasure)?;
+            // Hide the copy, and state the ground for keeping it, unless that was done before.
+            if !self.is_legal_ground_recorded(&record, &hold.ground)? {
+                let kept_on = Some(hold.ground.clone());
+                self.queue_erase_statement(&record, erasure.cause, erasure.now, kept_on, &mut erasure.update)?;
+                self.hide_in_batch(&record, &mut erasure.update)?;
+            }
             return Ok(Some(DestructionOutcome::Held(hold.ground)));
         }
         if unheld == UnheldCopies::Keep {
@@ -188,35 +202,6 @@ impl Withdrawals {
             erasure.own_copies.push(record);
         }
         Ok(Some(DestructionOutcome::Destroyed))
-    }
-
-    /// Hides a copy under a legal hold, and states the ground for keeping it, unless that was done before.
-    fn hide_and_record_legal_hold(
-        &self,
-        record: &ObjectRecord,
-        ground: &str,
-        erasure: &mut Erasure,
-    ) -> Result<(), StoreError> {
-        if self.is_legal_ground_recorded(record, ground)? {
-            return Ok(());
-        }
-        self.queue_erase_statement(record, erasure.cause, erasure.now, Some(ground.to_owned()), &mut erasure.update)?;
-        self.hide_in_batch(record, &mut erasure.update)
-    }
-
-    /// Logs an erasure, and then deletes its envelopes and copies.
-    fn commit_erasure(&self, erasure: Erasure) -> Result<(), ServiceError> {
-        let Erasure { cause, now, update, own_copies, mut envelopes } = erasure;
-
-        // Log the ERASE leaves first, so that a hub restored from a backup destroys its copy again.
-        let own_envelopes = self.log_own_erasures(&own_copies, cause, now)?;
-        envelopes.extend(own_envelopes);
-
-        self.store.envelopes.erase_envelopes(&envelopes)?;
-        if !update.cursors.is_empty() {
-            self.store.update(update)?;
-        }
-        Ok(())
     }
 
     /// Whether this legal ground is the one that was last stated for a copy.
@@ -267,23 +252,12 @@ impl Withdrawals {
             }
         }
 
-        self.append_erase_leaves(&targets, cause, now)?;
-        Ok(envelopes)
-    }
-
-    /// Logs an ERASE leaf for each target, in batches.
-    fn append_erase_leaves(
-        &self,
-        targets: &[LeafRef],
-        cause: EraseCause,
-        now: UnixSeconds,
-    ) -> Result<(), ServiceError> {
         for batch in targets.chunks(LEAVES_PER_APPEND) {
             self.append_urgent_leaves(|| {
                 batch.iter().map(|target| self.build_erase_leaf(target, cause, now)).collect()
             })?;
         }
-        Ok(())
+        Ok(envelopes)
     }
 
     fn build_erase_leaf(

@@ -99,7 +99,9 @@ impl Withdrawals {
         // them.
         if origin.id != self.log.me {
             self.apply_received_withdrawals(origin.id, log, size, found, intake)?;
-            self.stop_fetching_erased(log, &entries, intake)?;
+            for entry in entries.iter().filter(|entry| entry.leaf.kind == LeafKind::Erase) {
+                self.cancel_fetch_of_erased_envelope(log, &entry.leaf, intake)?;
+            }
         } else if !self.try_apply_own_withdrawals(log, found, intake)? {
             // A local withdrawal is in progress. Keep the position, and scan this batch again later.
             return Ok(false);
@@ -109,14 +111,6 @@ impl Withdrawals {
         let next = start + entries.len() as u64;
         self.save_scan_position(log, next)?;
         Ok(!entries.is_empty() && next < size)
-    }
-
-    /// Stops fetching the envelopes whose destruction one of `entries` states.
-    fn stop_fetching_erased(&self, log: &LogId, entries: &[Entry], intake: &CountedLock) -> Result<(), StoreError> {
-        for entry in entries.iter().filter(|entry| entry.leaf.kind == LeafKind::Erase) {
-            self.cancel_fetch_of_erased_envelope(log, &entry.leaf, intake)?;
-        }
-        Ok(())
     }
 
     /// Applies the withdrawals found in this hub's own log. Returns `false` if they must be scanned again later.
@@ -269,7 +263,14 @@ impl Withdrawals {
         let target = match (leaf.kind, leaf.flags.withdraw) {
             (LeafKind::Withdraw, Some(class)) => self.find_public_withdrawal_target(origin, leaf, class)?,
             (LeafKind::Private, _) if leaf.flags.urgent => {
-                self.find_private_withdrawal_target(origin, leaf, own_targets)?
+                // It withdraws a direct view, or an own version that was never shared.
+                let target = match direct::find_withdrawn_view(&self.store, &leaf.binding)? {
+                    Some((log, index, class)) => Some((log, index, class.0)),
+                    None => own_targets.get(&leaf.binding).copied(),
+                };
+
+                // Every recipient can compute the binding, but only the owner may withdraw.
+                target.filter(|(log, ..)| origin.logs.iter().any(|own| own.id == *log))
             }
             _ => None,
         };
@@ -296,22 +297,6 @@ impl Withdrawals {
             }
         }
         Ok(None)
-    }
-
-    /// Looks up the direct view, or the own unshared version, that a PRIVATE leaf withdraws.
-    fn find_private_withdrawal_target(
-        &self,
-        origin: &HubEntry,
-        leaf: &Leaf,
-        own_targets: &BTreeMap<Binding, unshared::WithdrawnLeaf>,
-    ) -> Result<Option<unshared::WithdrawnLeaf>, StoreError> {
-        let target = match direct::find_withdrawn_view(&self.store, &leaf.binding)? {
-            Some((log, index, class)) => Some((log, index, class.0)),
-            None => own_targets.get(&leaf.binding).copied(),
-        };
-
-        // Every recipient can compute the binding, but only the owner may withdraw.
-        Ok(target.filter(|(log, ..)| origin.logs.iter().any(|own| own.id == *log)))
     }
 
     pub(super) fn rewind_scan_to(&self, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 
@@ -82,12 +82,7 @@ pub(crate) fn drop_reimported_copies(store: &Store, arrival: &ObjectRecord) -> R
         return Ok(false);
     }
 
-    drop_replaced_copies(store, &new, &others)?;
-    Ok(true)
-}
-
-/// Drops those of the `others` that precede `new`, and whose withdrawal allows the version to return.
-fn drop_replaced_copies(store: &Store, new: &ObjectRef, others: &[ObjectRecord]) -> Result<(), StoreError> {
+    // Drop those of the `others` that precede `new`, and whose withdrawal allows the version to return.
     let mut update = WithdrawalBatch::default();
     for old in others.iter().filter(|record| record.standing == ObjectStatus::Withdrawn).map(|record| record.object) {
         // No withdrawal record means that this hub destroyed the copy on its own initiative, not at the owner's request.
@@ -102,5 +97,5 @@ fn drop_replaced_copies(store: &Store, new: &ObjectRef, others: &[ObjectRecord])
     if !update.standings.is_empty() {
         store.update(update)?;
     }
-    Ok(())
+    Ok(true)
 }

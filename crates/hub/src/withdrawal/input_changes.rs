@@ -65,7 +65,17 @@ impl Withdrawals {
                     new.insert(self.find_more_strictly_marked_parts(&dependent.source, input_versions, now)?)
                 }
             };
-            self.apply_input_restriction(&dependent, raised)?;
+
+            // Withdraw or hide the derived object if its input is stricter now, or no longer shared with this hub.
+            if let Some(class) = self.withdrawal_class_for_restricted_input(&dependent, raised)? {
+                // A hub that may be compromised can have derived objects hidden, but not destroyed.
+                let origin = dependent.source.origin;
+                let is_distrusted = origin != self.log.me && self.log.membership.snapshot().may_be_compromised(&origin);
+                let class = if is_distrusted { Class::Error } else { class };
+                self.withdraw_or_hide_dependent(&dependent, class, INPUT_RESTRICTED)?;
+            } else if self.is_annotated_object_now_unshared(&dependent)? {
+                self.withdraw_or_hide_dependent(&dependent, Class::Error, INPUT_UNSHARED)?;
+            }
         }
         Ok(())
     }
@@ -80,20 +90,6 @@ impl Withdrawals {
         // An input can arrive after its later versions.
         let versions = if *versions.start() == input.version { &ALL_VERSIONS } else { versions };
         RaisedParts::from_later_versions(self.publisher.catalog(), input, versions, now)
-    }
-
-    /// Withdraws or hides a derived object if its input is stricter now, or no longer shared with this hub.
-    fn apply_input_restriction(&self, dependent: &Dependent, raised: &RaisedParts) -> Result<(), ServiceError> {
-        if let Some(class) = self.withdrawal_class_for_restricted_input(dependent, raised)? {
-            // A hub that may be compromised can have derived objects hidden, but not destroyed.
-            let origin = dependent.source.origin;
-            let is_distrusted = origin != self.log.me && self.log.membership.snapshot().may_be_compromised(&origin);
-            let class = if is_distrusted { Class::Error } else { class };
-            self.withdraw_or_hide_dependent(dependent, class, INPUT_RESTRICTED)?;
-        } else if self.is_annotated_object_now_unshared(dependent)? {
-            self.withdraw_or_hide_dependent(dependent, Class::Error, INPUT_UNSHARED)?;
-        }
-        Ok(())
     }
 
     /// The class in which a later version of its input takes a dependent back. A mere assumption hides it, and destroys nothing.

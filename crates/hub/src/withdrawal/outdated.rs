@@ -105,8 +105,14 @@ impl Withdrawals {
             return Ok(());
         }
 
-        // Something was restricted and we cannot tell what, so all derived objects must go.
-        self.queue_hiding_of_derived(&versions, update)
+        // Something was restricted and we cannot tell what, so all derived objects must go. This class hides them, and
+        // does not destroy them.
+        for source in versions.iter().map(LineageSource::from_record) {
+            if lineage::load_withdrawal_reason(&self.store, &source)?.is_none() {
+                cascade::queue_withdrawn_input(&source, Class::Error, update);
+            }
+        }
+        Ok(())
     }
 
     /// Whether its owner has logged a copy as superseded.
@@ -129,20 +135,6 @@ impl Withdrawals {
         let copies = self.store.catalog.object_records(uuid)?;
         let mut readable = copies.iter().filter(|copy| copy.origin == origin && copy.data_key.is_some());
         Ok(readable.any(|copy| Some(copy.object.version) == version))
-    }
-
-    /// Queues the withdrawal of all that is derived from these versions, with a class that hides but does not destroy.
-    fn queue_hiding_of_derived(
-        &self,
-        versions: &[ObjectRecord],
-        update: &mut WithdrawalBatch,
-    ) -> Result<(), StoreError> {
-        for source in versions.iter().map(LineageSource::from_record) {
-            if lineage::load_withdrawal_reason(&self.store, &source)?.is_none() {
-                cascade::queue_withdrawn_input(&source, Class::Error, update);
-            }
-        }
-        Ok(())
     }
 
     /// Hides the versions up to `last` of an object from the hub `origin`, because a newer one has replaced them.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_provenance::objects::{ObjectRef, ObjectStatus};
 
 use super::follow::load_scan_position;
@@ -44,21 +44,16 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        self.log_missing_withdrawals(&copies)?;
+        // Log whatever is still missing for the objects of these rebuilt copies.
+        self.complete_waiting_requests()?;
+        for uuid in BTreeSet::from_iter(copies.iter().map(|copy| copy.uuid)) {
+            self.repeat_withdrawals_of_object(&uuid)?;
+            self.withdraw_overshared_rebuilt_versions(&uuid, &copies)?;
+        }
 
         // Take the copies off the list last, so that a crash repeats the work.
         Table::RebuiltCopies.open(&self.store).commit_removals(names)?;
         Ok(true)
-    }
-
-    /// Logs whatever is still missing for the objects of these rebuilt copies.
-    fn log_missing_withdrawals(&self, copies: &BTreeSet<ObjectRef>) -> Result<(), ServiceError> {
-        self.complete_waiting_requests()?;
-        for uuid in BTreeSet::from_iter(copies.iter().map(|copy| copy.uuid)) {
-            self.repeat_withdrawals_of_object(&uuid)?;
-            self.withdraw_overshared_rebuilt_versions(&uuid, copies)?;
-        }
-        Ok(())
     }
 
     /// Applies the withdrawals in this hub's log again, from `first` on. Returns whether the scan reached the end.
@@ -79,25 +74,6 @@ impl Withdrawals {
         if self.publisher.catalog().is_imported(uuid)? {
             return Ok(());
         }
-        let newest_by_class = self.newest_withdrawn_version_by_class(uuid)?;
-
-        // The original reason and requester may have been lost in the restore.
-        let recall = self.find_record(uuid)?.filter(|recall| !recall.reason.trim().is_empty());
-        for (class, version) in newest_by_class {
-            let request = match &recall {
-                Some(recall) => LocalWithdrawalRequest::new(*uuid, class, &recall.reason, &recall.by),
-                None => LocalWithdrawalRequest::new(*uuid, class, REASON, ""),
-            };
-            self.withdraw_up_to(&request, version)?;
-        }
-        Ok(())
-    }
-
-    /// The newest version of a local object that was withdrawn with each class.
-    fn newest_withdrawn_version_by_class(
-        &self,
-        uuid: &ObjectUuid,
-    ) -> Result<BTreeMap<Class, ObjectVersion>, ServiceError> {
         // Cases come oldest first, so the newest version of each class remains.
         let mut newest_by_class = BTreeMap::new();
         for case in self.list_cases_of_object(uuid)? {
@@ -109,7 +85,17 @@ impl Withdrawals {
                 newest_by_class.insert(case.class.0, copy.version);
             }
         }
-        Ok(newest_by_class)
+
+        // The original reason and requester may have been lost in the restore.
+        let recall = self.find_record(uuid)?.filter(|recall| !recall.reason.trim().is_empty());
+        for (class, version) in newest_by_class {
+            let request = match &recall {
+                Some(recall) => LocalWithdrawalRequest::new(*uuid, class, &recall.reason, &recall.by),
+                None => LocalWithdrawalRequest::new(*uuid, class, REASON, ""),
+            };
+            self.withdraw_up_to(&request, version)?;
+        }
+        Ok(())
     }
 
     /// Withdraws each rebuilt version from the hubs that its successor, published after the restore, excludes.

@@ -55,25 +55,20 @@ impl Withdrawals {
             replayed.withdrawn_leaves.insert((log, index));
         }
 
-        for replayed in requests.into_values() {
-            self.replay_request(replayed)?;
+        for ReplayedRequest { request, at, withdrawn_leaves } in requests.into_values() {
+            // Hide and register the views of a logged request that the register does not have yet.
+            let records = load_own_versions(self.publisher.catalog(), &request.uuid)?;
+            let mut views = self.publisher.catalog().load_views_of_copies(&records)?;
+            views.retain(|view| withdrawn_leaves.contains(&(view.leaf.log, view.leaf.index)));
+
+            let remaining = self.exclude_withdrawn_views(&request, views)?;
+            self.hide_covered_copies(&request, &remaining, at)?;
+            self.record_withdrawal_and_delete_envelopes(&request, &remaining, at)?;
         }
 
         // Record the unknown ones, without a copy. The 0 stands for the log size, from which the daily limit on
         // withdrawals is computed.
         self.hide_copies_and_open_cases(self.log.me, 0, unknown)
-    }
-
-    /// Hides and registers the views of a logged request that the register does not have yet.
-    fn replay_request(&self, replayed: ReplayedRequest) -> Result<(), StoreError> {
-        let ReplayedRequest { request, at, withdrawn_leaves } = replayed;
-        let records = load_own_versions(self.publisher.catalog(), &request.uuid)?;
-        let mut views = self.publisher.catalog().load_views_of_copies(&records)?;
-        views.retain(|view| withdrawn_leaves.contains(&(view.leaf.log, view.leaf.index)));
-
-        let remaining = self.exclude_withdrawn_views(&request, views)?;
-        self.hide_covered_copies(&request, &remaining, at)?;
-        self.record_withdrawal_and_delete_envelopes(&request, &remaining, at)
     }
 
     /// Hides the local copies up to the newest version of these withdrawn per-recipient views.

@@ -39,15 +39,19 @@ impl Withdrawals {
             }
 
             // Mark it as replaced, and note its encrypted message (envelope) and the object version that it
-            // carried.
-            envelopes.push(self.mark_superseded_and_cancel_fetch(view, &mut update)?);
+            // carried. Stop fetching it.
+            update.cursors.push(Table::EndedViews.empty_row(view.leaf));
+            envelopes.push(HeaderDigest(self.store.logs.entry(&view.log, view.index)?.leaf.binding.0));
+            self.store.queues.remove_inbox(&view.log, view.index)?;
             if let Some((uuid, version)) = find_version_at_leaf(&self.store, &view.log, view.index)? {
                 let last = newest_by_object.entry(uuid).or_insert(version);
                 *last = version.max(*last);
             }
 
             // If we received a copy, state that we have acted: an auditor expects an answer.
-            self.queue_supersession_acknowledgement(origin, view, &mut update)?;
+            if origin != self.log.me && self.find_copy_at_leaf(&view.log, view.index)?.is_some() {
+                update.statements.push(codec::encode(&SlotStatement::Ack { target: *view, at: self.log.now() }));
+            }
         }
         if envelopes.is_empty() {
             return Ok(());
@@ -63,31 +67,6 @@ impl Withdrawals {
         self.store.envelopes.erase_envelopes(&envelopes)?;
         self.store.update(update)?;
         self.cascading.notify_one();
-        Ok(())
-    }
-
-    /// Marks a view as ended, stops fetching it, and returns its envelope.
-    fn mark_superseded_and_cancel_fetch(
-        &self,
-        view: &LeafRef,
-        update: &mut WithdrawalBatch,
-    ) -> Result<HeaderDigest, StoreError> {
-        update.cursors.push(Table::EndedViews.empty_row(view.leaf));
-        let envelope = HeaderDigest(self.store.logs.entry(&view.log, view.index)?.leaf.binding.0);
-        self.store.queues.remove_inbox(&view.log, view.index)?;
-        Ok(envelope)
-    }
-
-    /// Acknowledges the end of a received copy, because an auditor expects an answer to every WITHDRAW.
-    fn queue_supersession_acknowledgement(
-        &self,
-        origin: HubId,
-        view: &LeafRef,
-        update: &mut WithdrawalBatch,
-    ) -> Result<(), StoreError> {
-        if origin != self.log.me && self.find_copy_at_leaf(&view.log, view.index)?.is_some() {
-            update.statements.push(codec::encode(&SlotStatement::Ack { target: *view, at: self.log.now() }));
-        }
         Ok(())
     }
 }

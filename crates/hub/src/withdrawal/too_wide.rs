@@ -114,8 +114,11 @@ impl Withdrawals {
             && !excluded.is_empty()
         {
             // The wait is for this very version, and nobody has confirmed. It applies only while the hub can
-            // publish.
-            return self.queue_derived_and_postpone_withdrawal(new, &earlier, &excluded);
+            // publish. The derived objects do not wait.
+            let views = self.find_overshared_views(new, &earlier, &excluded)?;
+            self.queue_derived_objects_for_withdrawal(uuid, &views)?;
+            tracing::warn!(object = %uuid.hyphenated(), "a withdrawal waits for `cresset publish confirm`");
+            return Ok(());
         }
 
         self.withdraw_from_hubs(new, &earlier, &excluded)?;
@@ -141,20 +144,6 @@ impl Withdrawals {
         let reason = format!("version {version} has a stricter marking");
         let request = LocalWithdrawalRequest::new(uuid, Class::SourceProtection, &reason, "a stricter version");
         self.withdraw_views(&request, &views, &[])?;
-        Ok(())
-    }
-
-    /// Leaves a withdrawal to an operator's confirmation. The derived objects do not wait for that.
-    fn queue_derived_and_postpone_withdrawal(
-        &self,
-        new: &ObjectRecord,
-        earlier: &[ObjectRecord],
-        excluded: &BTreeSet<HubId>,
-    ) -> Result<(), ServiceError> {
-        let uuid = new.object.uuid;
-        let views = self.find_overshared_views(new, earlier, excluded)?;
-        self.queue_derived_objects_for_withdrawal(uuid, &views)?;
-        tracing::warn!(object = %uuid.hyphenated(), "a withdrawal waits for `cresset publish confirm`");
         Ok(())
     }
 

@@ -44,24 +44,12 @@ pub(super) fn resolve_private_withdrawal_targets<'l>(
 
     // A binding is derived from its target's opening, so the remaining targets can be found by trying those.
     if !unopened.is_empty() {
-        found.extend(find_targets_in_logs(store, generations, unopened)?);
-    }
-    Ok(found)
-}
-
-/// Searches each stored log generation for the leaves from whose openings these bindings derive.
-fn find_targets_in_logs(
-    store: &Store,
-    generations: impl Iterator<Item = LogId>,
-    mut unopened: Vec<Binding>,
-) -> Result<Vec<(Binding, WithdrawnLeaf)>, StoreError> {
-    unopened.sort_unstable();
-
-    let mut found = Vec::new();
-    for generation in generations {
-        match find_targets_by_binding(store, generation, &unopened) {
-            Err(StoreError::UnknownLog { .. }) => {}
-            targets => found.extend(targets?),
+        unopened.sort_unstable();
+        for generation in generations {
+            match find_targets_by_binding(store, generation, &unopened) {
+                Err(StoreError::UnknownLog { .. }) => {}
+                targets => found.extend(targets?),
+            }
         }
     }
     Ok(found)

@@ -196,7 +196,12 @@ fn verify_welcome(
     // Every listed key must be ours. In a recovery the log may differ, since it may have ended meanwhile.
     let encryption: Vec<_> = pairs.iter().map(|(_, pair)| pair.public().clone()).collect();
     let holdings = HeldKeyMaterial { keys, manifest: &manifest, encryption: &encryption };
-    check_listed_keys(&holdings, entry, purpose, now)?;
+
+    let mismatches = holdings.find_mismatches(entry, now)?;
+    if let Some(what) = mismatches.iter().find(|what| purpose == WelcomePurpose::Enrolment || **what != LOG) {
+        return Err(EnrolError::Mismatch(what));
+    }
+
     check_certificates(&chain, entry, &content.certificates, now)?;
 
     // An old packet must not bring back an earlier certificate, which may be for a replaced key.
@@ -206,20 +211,6 @@ fn verify_welcome(
         return Ok(VerifiedWelcome { chain, arrived, certificates: installed });
     }
     Ok(VerifiedWelcome { chain, arrived, certificates: content.certificates })
-}
-
-/// Fails if the roster's `entry` lists something that this hub does not hold. A recovery tolerates another log.
-fn check_listed_keys(
-    holdings: &HeldKeyMaterial<'_>,
-    entry: &HubEntry,
-    purpose: WelcomePurpose,
-    now: UnixSeconds,
-) -> Result<(), EnrolError> {
-    let mismatches = holdings.find_mismatches(entry, now)?;
-    if let Some(what) = mismatches.iter().find(|what| purpose == WelcomePurpose::Enrolment || **what != LOG) {
-        return Err(EnrolError::Mismatch(what));
-    }
-    Ok(())
 }
 
 /// Parses this hub's welcome from a file that is either that bundle or a packet of several.

@@ -95,11 +95,7 @@ pub fn append_missing_parts(
         lines.push_str(&format!("{SOFTWARE_KEYS}{}\n", HEXLOWER.encode(&codec::encode(snapshot))));
     }
 
-    append_durably(path, &lines)
-}
-
-/// Appends `lines` to an existing file, and waits until they are on disk.
-fn append_durably(path: &Path, lines: &str) -> Result<(), RecoveryError> {
+    // Append `lines` to an existing file, and wait until they are on disk.
     let io_error = |source| RecoveryError::Io { path: path.to_owned(), source };
     let mut file = OpenOptions::new().append(true).open(path).map_err(io_error)?;
     file.write_all(lines.as_bytes()).and_then(|()| file.sync_all()).map_err(io_error)

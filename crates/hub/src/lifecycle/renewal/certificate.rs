@@ -64,7 +64,12 @@ impl PresentedCertificate {
         self.seen = seen;
 
         if self.chain != chain {
-            record_expiry(lifecycle, &chain);
+            // Record and log when the certificate that has come into use expires.
+            let validity = chain.first().and_then(|leaf| CertificateValidity::from_der(leaf));
+            let until = validity.map_or(0, |validity| validity.until.0);
+            lifecycle.renewal.certificate_expiry.store(until, Ordering::Relaxed);
+            tracing::info!(until = format_utc_time(until), "the certificate is in use");
+
             self.chain = chain;
         }
         Ok(())
@@ -85,14 +90,6 @@ impl PresentedCertificate {
 
         self.waiting_since.get_or_insert_with(Instant::now).elapsed() < PEER_WAIT
     }
-}
-
-/// Records and logs when the certificate that has come into use expires.
-fn record_expiry(lifecycle: &LifecycleService, chain: &[CertificateDer<'static>]) {
-    let validity = chain.first().and_then(|leaf| CertificateValidity::from_der(leaf));
-    let until = validity.map_or(0, |validity| validity.until.0);
-    lifecycle.renewal.certificate_expiry.store(until, Ordering::Relaxed);
-    tracing::info!(until = format_utc_time(until), "the certificate is in use");
 }
 
 /// When the certificate in use expires, or 0 if there is none. It may be older than the one on disk.

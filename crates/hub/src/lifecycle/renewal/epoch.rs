@@ -22,39 +22,6 @@ enum NewKeys {
     Encryption(KeyPeriod),
 }
 
-impl NewKeys {
-    /// The table that holds the last logged period of this kind of key.
-    fn table(&self) -> Table {
-        match self {
-            Self::Log { .. } => Table::LogKeyPeriods,
-            Self::Encryption(_) => Table::EncryptionKeyPeriods,
-        }
-    }
-
-    fn period_number(&self) -> u64 {
-        match self {
-            Self::Log { number, .. } => *number,
-            Self::Encryption(period) => period.0,
-        }
-    }
-
-    /// The public content of the leaf, which names the keys and the roster in force.
-    fn into_public_share(self, snapshot: &MembershipSnapshot) -> PublicShare {
-        let (log_keys, encryption_period) = match self {
-            Self::Log { keys, .. } => (Some(*keys), None),
-            Self::Encryption(period) => (None, Some(period)),
-        };
-        PublicShare::KeyEpoch(KeyEpochShare {
-            kind: KindTag,
-            suite: Suite::Hybrid2026,
-            roster_version: snapshot.roster.version(),
-            roster_digest: snapshot.roster.digest(),
-            log_keys,
-            encryption_period,
-        })
-    }
-}
-
 pub(super) fn log_key_changes(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<(), RenewalError> {
     // Nothing is signed until the start-up check passes.
     if !lifecycle.log.writer.status().gate_open {
@@ -89,14 +56,23 @@ fn append_key_epoch(
     at: UnixSeconds,
     new_keys: NewKeys,
 ) -> Result<(), RenewalError> {
-    let table = new_keys.table();
-    let number = new_keys.period_number();
+    let (table, number, log_keys, encryption_period) = match new_keys {
+        NewKeys::Log { number, keys } => (Table::LogKeyPeriods, number, Some(*keys), None),
+        NewKeys::Encryption(period) => (Table::EncryptionKeyPeriods, period.0, None, Some(period)),
+    };
     let last_logged = read_progress_mark(&lifecycle.log, table)?;
     if last_logged >= number {
         return Ok(());
     }
 
-    let share = new_keys.into_public_share(snapshot);
+    let share = PublicShare::KeyEpoch(KeyEpochShare {
+        kind: KindTag,
+        suite: Suite::Hybrid2026,
+        roster_version: snapshot.roster.version(),
+        roster_digest: snapshot.roster.digest(),
+        log_keys,
+        encryption_period,
+    });
 
     // Build the leaf, without the urgent flag (`false`), and date it `at`. Auditors compare the key with the leaf's
     // time, and the next period may have begun since the key was chosen.

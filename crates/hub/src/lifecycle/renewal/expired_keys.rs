@@ -60,16 +60,8 @@ impl ExpiredKeyCleaner {
             return Ok(());
         }
 
-        self.destroy_log_keys_ended_by(lifecycle, hub, newest.timestamp.min(lifecycle.log.confirmed_now()))
-    }
-
-    /// Destroys the keys of each period, in any log generation, that ended by `time`.
-    fn destroy_log_keys_ended_by(
-        &mut self,
-        lifecycle: &LifecycleService,
-        hub: &HubEntry,
-        time: UnixSeconds,
-    ) -> Result<(), RenewalError> {
+        // Destroy the keys of each period, in any log generation, that ended by `time`.
+        let time = newest.timestamp.min(lifecycle.log.confirmed_now());
         for log in &hub.logs {
             let Ok(origin) = Origin::parse(&log.origin) else { continue };
             for (number, period) in log.keys.iter().enumerate() {
@@ -82,7 +74,6 @@ impl ExpiredKeyCleaner {
                 }
             }
         }
-
         Ok(())
     }
 
@@ -138,23 +129,16 @@ fn destroy_expired_encryption_keys(
         match replaced.get_number(period)? {
             None => replaced.set_number(period, replicated_time.0)?,
             Some(since) if replicated_time.0.saturating_sub(since) < ENCRYPTION_KEY_OVERLAP_SECONDS => {}
-            Some(_) => destroy_encryption_key(lifecycle, snapshot, period)?,
+            Some(_) => {
+                // Group documents may stay encrypted to this key for the life of the roster.
+                let groups: Vec<_> = snapshot.groups.values().cloned().collect();
+                lifecycle.log.data_dir.set_group_documents(&*lifecycle.keys, &groups)?;
+                lifecycle.log.data_dir.remove_encryption_key(period)?;
+                lifecycle.membership.forget_encryption_key(period);
+                tracing::info!(%period, "an old encryption key is destroyed");
+            }
         }
     }
-    Ok(())
-}
-
-fn destroy_encryption_key(
-    lifecycle: &LifecycleService,
-    snapshot: &MembershipSnapshot,
-    period: KeyPeriod,
-) -> Result<(), RenewalError> {
-    // Group documents may stay encrypted to this key for the life of the roster.
-    let groups: Vec<_> = snapshot.groups.values().cloned().collect();
-    lifecycle.log.data_dir.set_group_documents(&*lifecycle.keys, &groups)?;
-    lifecycle.log.data_dir.remove_encryption_key(period)?;
-    lifecycle.membership.forget_encryption_key(period);
-    tracing::info!(%period, "an old encryption key is destroyed");
     Ok(())
 }
 

@@ -123,12 +123,9 @@ async fn sync_and_record_outcome(lifecycle: &LifecycleService, settings: &DeskSe
     };
 
     let succeeded = outcome.is_ok();
-    record_issuer_poll_result(lifecycle, address, outcome.err().map(|error| error.to_string()));
-    succeeded
-}
+    let error = outcome.err().map(|error| error.to_string());
 
-/// Records the result of a call. Only changes are logged, because a failing call is repeated at least every minute.
-fn record_issuer_poll_result(lifecycle: &LifecycleService, address: String, error: Option<String>) {
+    // Only changes are logged, because a failing call is repeated at least every minute.
     if lifecycle.renewal.last_issuer_poll_result().and_then(|before| before.error) != error {
         match &error {
             Some(error) => tracing::warn!(%error, desk = %address, "automatic renewal fails"),
@@ -136,6 +133,8 @@ fn record_issuer_poll_result(lifecycle: &LifecycleService, address: String, erro
         }
     }
     *lifecycle.renewal.desk.lock() = Some(DeskProbe { address, error });
+
+    succeeded
 }
 
 /// Exchanges rosters with the issuing service, renews the certificate if it is due, and fetches the revocation
@@ -162,22 +161,10 @@ async fn sync_rosters_certificate_and_revocations(
         status = client.fetch_status().await?;
     }
 
-    let certificate_result = renew_certificate_if_service_ready(lifecycle, &client, &status).await;
+    let certificate_result = renew_certificate_if_due(lifecycle, &client, &status).await;
     let revocation_result = update_revocation_list(lifecycle, &client).await;
 
     roster_result.and(certificate_result).and(revocation_result)
-}
-
-/// Renews a certificate that is due, unless the service reports a problem.
-async fn renew_certificate_if_service_ready(
-    lifecycle: &LifecycleService,
-    client: &DeskClient,
-    status: &DeskStatus,
-) -> Result<(), IssuerError> {
-    if let Some(problem) = status.problem.clone() {
-        return Err(IssuerError::NotReady(problem));
-    }
-    renew_certificate_if_due(lifecycle, client, status.issuing_certificate.as_deref()).await
 }
 
 fn has_same_rosters(lifecycle: &LifecycleService, status: &DeskStatus) -> bool {
@@ -211,27 +198,16 @@ async fn exchange_rosters(
     }
 
     if local_version <= remote_version {
-        fetch_and_apply_rosters(lifecycle, client, local_version, remote_version).await?;
-    }
-    Ok(())
-}
+        // Fetch and accept each roster from `local_version` to `remote_version`, inclusive.
+        let request = block_in_place(|| request::build_membership_proof(lifecycle))?;
+        for version in (local_version.0..=remote_version.0).map(RosterVersion) {
+            let rosters = client.fetch_rosters(version, &request).await?;
+            block_in_place(|| membership.verify_and_apply_rosters(&rosters, lifecycle.log.now()))?;
 
-/// Fetches and accepts each roster from `local_version` to `remote_version`, inclusive.
-async fn fetch_and_apply_rosters(
-    lifecycle: &LifecycleService,
-    client: &DeskClient,
-    local_version: RosterVersion,
-    remote_version: RosterVersion,
-) -> Result<(), IssuerError> {
-    let membership = &lifecycle.membership;
-    let request = block_in_place(|| request::build_membership_proof(lifecycle))?;
-    for version in (local_version.0..=remote_version.0).map(RosterVersion) {
-        let rosters = client.fetch_rosters(version, &request).await?;
-        block_in_place(|| membership.verify_and_apply_rosters(&rosters, lifecycle.log.now()))?;
-
-        // Without progress, a forged status could keep this loop running.
-        if membership.newest_version() < version {
-            return Err(DeskError::InvalidResponse.into());
+            // Without progress, a forged status could keep this loop running.
+            if membership.newest_version() < version {
+                return Err(DeskError::InvalidResponse.into());
+            }
         }
     }
     Ok(())
@@ -240,8 +216,13 @@ async fn fetch_and_apply_rosters(
 async fn renew_certificate_if_due(
     lifecycle: &LifecycleService,
     client: &DeskClient,
-    issuer: Option<&str>,
+    status: &DeskStatus,
 ) -> Result<(), IssuerError> {
+    if let Some(problem) = status.problem.clone() {
+        return Err(IssuerError::NotReady(problem));
+    }
+
+    let issuer = status.issuing_certificate.as_deref();
     let Some(keys) = block_in_place(|| select_keys_if_certificate_due(lifecycle, issuer))? else { return Ok(()) };
     let request = block_in_place(|| request::build_certificate_request_for_keys(lifecycle, &keys))?;
     let certificates = client.request_certificates(&request).await?;

@@ -21,8 +21,6 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_protocol::ids::RosterDigest;
-
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::lifecycle::LifecycleService;
@@ -44,7 +42,14 @@ pub async fn run_key_rotation(lifecycle: Arc<LifecycleService>, job: Job<'_>) {
     job.watching(lifecycle.membership.subscribe())
         .repeat(Next::NoticeOrAfter(LOOK_PERIOD), || {
             let snapshot = lifecycle.membership.snapshot();
-            let applied = apply_roster_keys_if_changed(&lifecycle, &snapshot, &mut applied_roster);
+
+            // Apply the roster in force, unless it is `applied_roster`. A failure is retried in the next round.
+            let newest = Some(snapshot.roster.digest());
+            let applied = if applied_roster == newest { Ok(()) } else { apply_roster_keys(&lifecycle, &snapshot) };
+            if applied.is_ok() {
+                applied_roster = newest;
+            }
+
             let retired = log_and_retire_keys(&lifecycle, &snapshot, &mut cleaner);
             recovery_key::update_escrow(&lifecycle);
             applied.and(retired).map_err(ServiceError::internal)
@@ -58,20 +63,6 @@ pub fn update_escrow_if_token_works(lifecycle: &LifecycleService) {
     if lifecycle.keys.trouble().is_none() {
         recovery_key::update_escrow(lifecycle);
     }
-}
-
-/// Applies the roster in force, unless it is `applied_roster`. A failure is retried in the next round.
-fn apply_roster_keys_if_changed(
-    lifecycle: &LifecycleService,
-    snapshot: &MembershipSnapshot,
-    applied_roster: &mut Option<RosterDigest>,
-) -> Result<(), RenewalError> {
-    let newest = Some(snapshot.roster.digest());
-    if *applied_roster != newest {
-        apply_roster_keys(lifecycle, snapshot)?;
-        *applied_roster = newest;
-    }
-    Ok(())
 }
 
 /// Logs the keys that have come into use, and destroys those that have expired.

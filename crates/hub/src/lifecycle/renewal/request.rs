@@ -297,34 +297,27 @@ fn build_signed_request(
     };
 
     let body = body.to_bytes_with_recovery_key(next_recovery_key);
-    let possession = sign_with_each_key(keys, signers, &RenewalRequest::signing_bytes(&body))?;
-    Ok(RenewalRequest { body, possession })
-}
 
-/// Signs `message` with the current keys, and with each new key.
-fn sign_with_each_key(
-    keys: &dyn KeyStore,
-    signers: &RenewalSigningKeys<'_>,
-    message: &[u8],
-) -> Result<RenewalPossession, KeyStoreError> {
+    // Sign `message` with the current keys, and with each new key.
+    let message = &RenewalRequest::signing_bytes(&body);
     let mut possession = RenewalPossession {
-        tls: keys.sign_p384(&signers.tls.0, message)?,
+        tls: keys.sign_p384(&tls.0, message)?,
         authentication: keys.sign_ml_dsa_65(signers.authentication, message)?,
         log: None,
         next_tls: None,
         next_authentication: None,
     };
 
-    if let Some((_, names)) = signers.log {
+    if let Some((_, names)) = log {
         possession.log = Some(log_keys::sign(keys, names, message)?);
     }
-    if let Some((name, _)) = signers.next_tls {
+    if let Some((name, _)) = next_tls {
         possession.next_tls = Some(keys.sign_p384(name, message)?);
     }
-    if let Some((name, _)) = signers.next_authentication {
+    if let Some((name, _)) = next_authentication {
         possession.next_authentication = Some(keys.sign_ml_dsa_65(name, message)?);
     }
-    Ok(possession)
+    Ok(RenewalRequest { body, possession })
 }
 
 /// The next log key pair; `None` once the log has ended.
