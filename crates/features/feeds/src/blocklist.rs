@@ -101,7 +101,15 @@ impl<S: Send + Sync> FromRequestParts<S> for BlockListRequest {
 /// Validates the query of a block list request, such as `?type=ip&last=30d&tlp=green`, and turns it into the filter
 /// that selects the list's values. An invalid parameter is answered with "400 Bad Request".
 fn parse_filter(params: &BlockListParams) -> Result<BlockListFilter, HttpError> {
-    let kinds = parse_kinds(params.r#type.as_deref())?;
+    let mut kinds: Vec<String> = params.r#type.iter().flat_map(|list| list.split(',')).map(str::to_owned).collect();
+    if kinds.iter().any(|kind| !KINDS.contains(&kind.as_str())) {
+        return Err(HttpError::bad_request(format!("Invalid `type`: expected any of {}.", KINDS.join(", "))));
+    }
+
+    // Sort, so that equal requests share a cached list.
+    kinds.sort_unstable();
+    kinds.dedup();
+
     if params.limit == Some(0) {
         return Err(HttpError::bad_request("Invalid `limit`: expected at least 1. Omit it to get the whole list."));
     }
@@ -110,10 +118,7 @@ fn parse_filter(params: &BlockListParams) -> Result<BlockListFilter, HttpError> 
     let tlp = parse_intake_options(params.tlp.as_deref(), None)?.label.unwrap_or(Tlp::Red);
     let min_score = params.min_score.as_deref().map(detection::parse_min_score);
     let min_score = min_score.transpose().map_err(HttpError::bad_request)?;
-    let span_s = match &params.last {
-        Some(text) => Some(duration::parse_seconds(text).map_err(HttpError::bad_request)?),
-        None => None,
-    };
+    let span_s = params.last.as_deref().map(duration::parse_seconds).transpose().map_err(HttpError::bad_request)?;
 
     Ok(BlockListFilter {
         // A placeholder, which is replaced by the syntax of the requested route.
@@ -126,19 +131,6 @@ fn parse_filter(params: &BlockListParams) -> Result<BlockListFilter, HttpError> 
         // A list that is cut short must have its best values first.
         is_ranked: params.limit.is_some(),
     })
-}
-
-/// Parses the `type` parameter. The result is sorted, so that equal requests share a cached list.
-fn parse_kinds(list: Option<&str>) -> Result<Vec<String>, HttpError> {
-    let Some(list) = list else { return Ok(Vec::new()) };
-    let mut kinds: Vec<String> = list.split(',').map(str::to_owned).collect();
-    if kinds.iter().any(|kind| !KINDS.contains(&kind.as_str())) {
-        return Err(HttpError::bad_request(format!("Invalid `type`: expected any of {}.", KINDS.join(", "))));
-    }
-
-    kinds.sort_unstable();
-    kinds.dedup();
-    Ok(kinds)
 }
 
 /// A block list with one value per line.
@@ -193,7 +185,8 @@ async fn serve_block_list(
     let filter = BlockListFilter { syntax, ..filter };
 
     // The sharing rules distinguish detection rules from plain block lists, so tell them which this is.
-    let output = select_output_target(syntax);
+    let surface = if syntax == BlockListSyntax::Suricata { ExportSurface::IdsRules } else { ExportSurface::BlockList };
+    let output = OutputTarget::for_machine(surface, CarriedMarkings::None);
 
     service::start_indexing_built_in_values();
 
@@ -219,12 +212,6 @@ async fn serve_block_list(
     .await
 }
 
-/// Returns the kind of export under which policy judges a list in `syntax`.
-fn select_output_target(syntax: BlockListSyntax) -> OutputTarget {
-    let surface = if syntax == BlockListSyntax::Suricata { ExportSurface::IdsRules } else { ExportSurface::BlockList };
-    OutputTarget::for_machine(surface, CarriedMarkings::None)
-}
-
 /// Entries per body chunk, and the number of chunks rendered ahead of the client.
 const CHUNK_ENTRIES: usize = 2_048;
 const CHUNKS_AHEAD: usize = 2;
@@ -248,7 +235,13 @@ impl BlockListResponse<'_> {
     /// Builds the HTTP response: 304 if the client already has this list, and otherwise the list, streamed if it is
     /// long.
     fn respond(self) -> Response {
-        let notices = self.build_notices();
+        // Explain why the list is empty or incomplete. Count only visible values, and name no source, which may be
+        // anonymous.
+        let mut notices = if self.list.len == 0 { self.explain_empty_list() } else { Vec::new() };
+
+        let waiting = self.list.counts.get(Outcome::Waiting);
+        push_count_notice(&mut notices, waiting, "wait for the hub's operator, because their source grew suddenly");
+
         let list = self.list;
         let mut comments = String::new();
         if self.has_comments {
@@ -267,7 +260,7 @@ impl BlockListResponse<'_> {
             (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
             (RESULT_COUNT, list.len.to_string()),
             (HeaderName::from_static("x-skipped-elements-count"), skipped.to_string()),
-            (HeaderName::from_static("x-waiting-count"), list.counts.get(Outcome::Waiting).to_string()),
+            (HeaderName::from_static("x-waiting-count"), waiting.to_string()),
             (HeaderName::from_static("x-truncated-count"), list.truncated.to_string()),
             (HeaderName::from_static("x-tlp"), list.counts.strictest_label().to_string()),
         ];
@@ -280,15 +273,6 @@ impl BlockListResponse<'_> {
         // Serial numbers wrap around (RFC 1982).
         let preamble = list.syntax().heading(list.counts.strictest_label(), self.now as u32) + &comments;
         (headers, pap_header, notice, render_body(preamble, list)).into_response()
-    }
-
-    /// Explains why the list is empty or incomplete. Counts only visible values, and names no source, which may be anonymous.
-    fn build_notices(&self) -> Vec<String> {
-        let mut notices = if self.list.len == 0 { self.explain_empty_list() } else { Vec::new() };
-
-        let waiting = self.list.counts.get(Outcome::Waiting);
-        push_count_notice(&mut notices, waiting, "wait for the hub's operator, because their source grew suddenly");
-        notices
     }
 
     /// Returns sentences that tell the client why its block list has no entries, such as "Values that are known as
@@ -336,7 +320,18 @@ fn render_body(mut text: String, list: ServedBlockList) -> Response {
     }
 
     let memory = LazyBodyMarker(list.memory_bytes() + CHUNKS_BYTES);
-    let mut response = stream_body(text, Arc::new(list)).into_response();
+    let list = Arc::new(list);
+
+    let chunks = stream::iter((0..list.len).step_by(CHUNK_ENTRIES)).map(move |first| {
+        let list = list.clone();
+        let mut lines = std::mem::take(&mut text);
+        cresset_tasks::spawn_blocking(move || {
+            list.write_entries(first, CHUNK_ENTRIES, &mut lines);
+            Bytes::from(lines)
+        })
+    });
+    // Fuse the stream, because the compression layer polls it again after it has ended.
+    let mut response = Body::from_stream(chunks.buffered(CHUNKS_AHEAD).fuse()).into_response();
     response.extensions_mut().insert(memory);
     response
 }
@@ -345,17 +340,4 @@ fn push_count_notice(notices: &mut Vec<String>, count: usize, reason: &str) {
     if count > 0 {
         notices.push(format!("Values that {reason}: {count}."));
     }
-}
-
-fn stream_body(mut start: String, list: Arc<ServedBlockList>) -> Body {
-    let chunks = stream::iter((0..list.len).step_by(CHUNK_ENTRIES)).map(move |first| {
-        let list = list.clone();
-        let mut lines = std::mem::take(&mut start);
-        cresset_tasks::spawn_blocking(move || {
-            list.write_entries(first, CHUNK_ENTRIES, &mut lines);
-            Bytes::from(lines)
-        })
-    });
-    // Fuse the stream, because the compression layer polls it again after it has ended.
-    Body::from_stream(chunks.buffered(CHUNKS_AHEAD).fuse())
 }

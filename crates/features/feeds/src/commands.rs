@@ -80,7 +80,18 @@ fn format_status(status: &BlockListStatus) -> String {
     };
 
     if status.sources.iter().any(|source| source.waiting > 0) {
-        text += &format!("\n{}\n", render_waiting_objects(status));
+        let mut table = Table::with_heading(0, &["waiting object", "source", "stored", "new values"]);
+        for source in &status.sources {
+            for object in &source.waiting_objects {
+                table.add_row([
+                    &object.uuid,
+                    &source.source,
+                    &format_utc_time(object.stored),
+                    &object.values.to_string(),
+                ]);
+            }
+        }
+        text += &format!("\n{}\n", table.render());
         text += "Read them with `cresset show UUID`. Then run `cresset blocklist approve SOURCE` or `reject SOURCE`.\n";
     }
 
@@ -97,17 +108,6 @@ fn render_sources(status: &BlockListStatus) -> String {
         let counts = [source.values, source.limit, source.waiting, source.rejected];
         let [values, limit, waiting, rejected] = counts.map(|count| count.to_string());
         table.add_row([&source.source, &values, &limit, &waiting, &rejected]);
-    }
-    table.render()
-}
-
-/// Renders the table of objects that await a decision.
-fn render_waiting_objects(status: &BlockListStatus) -> String {
-    let mut table = Table::with_heading(0, &["waiting object", "source", "stored", "new values"]);
-    for source in &status.sources {
-        for object in &source.waiting_objects {
-            table.add_row([&object.uuid, &source.source, &format_utc_time(object.stored), &object.values.to_string()]);
-        }
     }
     table.render()
 }

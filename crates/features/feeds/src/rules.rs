@@ -12,7 +12,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::limits::search_with_padded_latency;
 use cresset_gateway::{Caller, GatewayContext, HttpError, read_as_caller};
-use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query, Reader};
+use cresset_hub::access::{AuthorisedView, Memo, Query, Reader};
 use cresset_hub::publish::submit::parse_intake_options;
 use cresset_interop::files::{CheckedFile, FileKind, RuleSet};
 use cresset_protocol::ids::HubId;
@@ -141,13 +141,12 @@ fn render_rule_set(
     // Oldest first, so that a new file does not take the name of a rule that is in use.
     handles.sort_by_key(|handle| handle.stored);
 
+    let load_variants = |handle| reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)));
+
     // The first pass only measures the files: together they may be far too large to keep in memory.
     let mut sizes = Vec::new();
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
-        let Some(variants) = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?
-        else {
-            continue;
-        };
+        let Some(variants) = load_variants(handle)? else { continue };
         let Some((bytes, file)) = variants.find_largest_within_ceiling(ceiling) else { continue };
         sizes.push((handle.origin, file.digest(), *bytes));
     }
@@ -157,65 +156,41 @@ fn render_rule_set(
 
     // The second pass writes each file, with the country that it came from.
     let membership = context.publisher.membership().snapshot();
-    let mut writer =
-        RuleSetWriter { set: &mut set, included, omissions_named: 0, text: String::new(), strictest: Tlp::Clear };
+    let mut text = String::new();
+    let mut strictest = Tlp::Clear;
+    let mut omissions_named = 0;
     for handle in handles.iter().take_while(|_| !reader.is_cancelled()) {
+        // Append as much of the file as the reader may see up to `ceiling`. One that does not fit is replaced by a
+        // comment that names it, so that the user sees what is missing.
         let origin = membership.roster.hub(&handle.origin).map_or(FORMER_MEMBER, |hub| hub.country.as_str());
-        writer.append_visible_rules(reader, handle, kind, origin, ceiling)?;
-    }
-
-    Ok((writer.text, writer.strictest))
-}
-
-/// The text of a rule set under construction.
-struct RuleSetWriter<'a> {
-    set: &'a mut RuleSet,
-    /// The digests of the files that fit.
-    included: BTreeSet<[u8; 32]>,
-    omissions_named: usize,
-    text: String,
-    strictest: Tlp,
-}
-
-impl RuleSetWriter<'_> {
-    /// Appends as much of an object's rule file as the reader may see up to the label `ceiling`. A file that does not fit
-    /// is replaced by a comment that names it, so that the user sees what is missing.
-    fn append_visible_rules(
-        &mut self,
-        reader: &Reader<'_>,
-        handle: &ObjectHandle,
-        kind: FileKind,
-        origin: &str,
-        ceiling: Tlp,
-    ) -> Result<(), HttpError> {
-        let variants = reader.derive_cached(handle, |view| Some(RuleFileVariants::from_view(kind, &view)))?;
-        let Some(variants) = variants else { return Ok(()) };
-        let Some((_, file)) = variants.find_largest_within_ceiling(ceiling) else { return Ok(()) };
+        let Some(variants) = load_variants(handle)? else { continue };
+        let Some((_, file)) = variants.find_largest_within_ceiling(ceiling) else { continue };
 
         // Every read of the most sensitive data (TLP:RED) must be logged. `file` may come from a cache, so open the
         // stored object, which logs the read. Skip the file if it is no longer readable.
         if file.tlp() == Tlp::Red && reader.open(handle)?.is_none() {
-            return Ok(());
+            continue;
         }
 
         // Render the rules, or else a note. The notes are limited too, so that they cannot bloat the set.
         let uuid = handle.object.uuid;
-        let added = if self.included.contains(&file.digest()) {
-            self.set.add_checked(uuid, origin, file)
-        } else if self.omissions_named < NAMED_MAX {
-            self.omissions_named += 1;
-            self.set.note(&format!("object {} from {origin}", uuid.hyphenated()), "does not fit into 64 MiB")
+        let added = if included.contains(&file.digest()) {
+            set.add_checked(uuid, origin, file)
+        } else if omissions_named < NAMED_MAX {
+            omissions_named += 1;
+            set.note(&format!("object {} from {origin}", uuid.hyphenated()), "does not fit into 64 MiB")
         } else {
-            return Ok(());
+            continue;
         };
 
         // The set is labelled like the strictest file that contributes to it.
         if !added.is_empty() {
-            self.strictest = self.strictest.max(file.tlp());
+            strictest = strictest.max(file.tlp());
         }
-        self.text.push_str(&added);
-        Ok(())
+        text.push_str(&added);
     }
+
+    Ok((text, strictest))
 }
 
 /// Selects the files, given as (origin, digest, size), that fit into `room` bytes. Each origin gets an equal share, filled with its

@@ -47,24 +47,6 @@ pub fn run(client: &ControlClient, command: &NotifyCommand, output: Output) -> C
 /// Formats one channel for `cresset connector notify status`: what it reports, and whether delivery works.
 fn format_channel(channel: &ChannelStatus) -> String {
     let mut table = Table::new(2);
-    add_subscription_rows(&mut table, channel);
-
-    table.add_row(["content", &format!("up to {}", channel.ceiling)]);
-    table.add_row(["delivery", &target::format_connector_health(&channel.target)]);
-    for (name, text) in target::build_error_and_hint_rows(channel.target.error.as_ref()) {
-        table.add_row([name, &text]);
-    }
-
-    format!(
-        "{}: {}\n{}",
-        escape_untrusted(&channel.target.name),
-        escape_untrusted(&channel.destination),
-        table.render()
-    )
-}
-
-/// Adds the rows that say what a channel reports, and who last changed that.
-fn add_subscription_rows(table: &mut Table, channel: &ChannelStatus) {
     let topics: Vec<String> = channel.topics.iter().map(ToString::to_string).collect();
     table.add_row(["reports", &topics.join(", ")]);
 
@@ -85,4 +67,17 @@ fn add_subscription_rows(table: &mut Table, channel: &ChannelStatus) {
         let note = format!("in the console at {at} by account {account}; this replaces the configuration");
         table.add_row(["changed", &note]);
     }
+
+    table.add_row(["content", &format!("up to {}", channel.ceiling)]);
+    table.add_row(["delivery", &target::format_connector_health(&channel.target)]);
+    for (name, text) in target::build_error_and_hint_rows(channel.target.error.as_ref()) {
+        table.add_row([name, &text]);
+    }
+
+    format!(
+        "{}: {}\n{}",
+        escape_untrusted(&channel.target.name),
+        escape_untrusted(&channel.destination),
+        table.render()
+    )
 }

@@ -324,7 +324,15 @@ impl ChannelConfig {
     /// can be confidential, so the connection must be encrypted or local, and the receiver must be able to
     /// authenticate them. The error names the first setting that is wrong.
     fn parse_webhook(&self, url: &str) -> Result<Url, ConfigError> {
-        self.refuse_mail_settings()?;
+        // A webhook would silently ignore the settings for mail, including its OAuth sign-in.
+        let mail_only = "applies to mail only";
+        self.require_valid_setting(self.tls.is_none(), "tls", mail_only)?;
+        self.require_valid_setting(self.from.is_none(), "from", mail_only)?;
+        self.require_valid_setting(self.to.is_empty(), "to", mail_only)?;
+        self.require_valid_setting(self.user.is_none(), "user", mail_only)?;
+        self.require_valid_setting(self.token_url.is_none(), "token_url", mail_only)?;
+        self.validate_oauth()?;
+
         let url = Url::parse(url).map_err(|error| self.setting_error("url", format!("invalid URL: {error}")))?;
 
         // Allow plain HTTP only if the request never leaves the host. Through a proxy, it might.
@@ -340,17 +348,6 @@ impl ChannelConfig {
         let missing = format!("missing; generate a signing key with `{KEY_COMMAND}`");
         self.require_valid_setting(is_authenticated, "key_file", missing)?;
         Ok(url)
-    }
-
-    /// Refuses the settings for mail, including its OAuth sign-in, which a webhook would silently ignore.
-    fn refuse_mail_settings(&self) -> Result<(), ConfigError> {
-        let mail_only = "applies to mail only";
-        self.require_valid_setting(self.tls.is_none(), "tls", mail_only)?;
-        self.require_valid_setting(self.from.is_none(), "from", mail_only)?;
-        self.require_valid_setting(self.to.is_empty(), "to", mail_only)?;
-        self.require_valid_setting(self.user.is_none(), "user", mail_only)?;
-        self.require_valid_setting(self.token_url.is_none(), "token_url", mail_only)?;
-        self.validate_oauth()
     }
 
     /// Validates the settings of a mail channel. `server` is `HOST:PORT`.
@@ -369,7 +366,13 @@ impl ChannelConfig {
             "`none` is for loopback only",
         )?;
 
-        self.validate_mail_options()?;
+        let is_proxy_valid = self.proxy.is_none() || self.token_url.is_some();
+        self.require_valid_setting(is_proxy_valid, "proxy", "applies to webhooks and `token_url` only")?;
+        self.require_valid_setting(self.format.is_none(), "format", "applies to webhooks only")?;
+        self.validate_oauth()?;
+        let is_paired = self.user.is_some() == self.key_file.is_some();
+        self.require_valid_setting(is_paired, "user", "set both `user` and `key_file`, or neither")?;
+
         let has_recipients = (1..=RECIPIENTS_MAX).contains(&self.to.len());
         self.require_valid_setting(has_recipients, "to", format!("list 1 to {RECIPIENTS_MAX} addresses"))?;
         let sender = self.from.as_ref().ok_or_else(|| self.setting_error("from", "missing"))?;
@@ -381,16 +384,6 @@ impl ChannelConfig {
             from: self.parse_mailbox("from", sender)?,
             to: self.to.iter().map(|address| self.parse_mailbox("to", address)).collect::<Result<_, _>>()?,
         })
-    }
-
-    /// Refuses the settings of webhooks, and an incomplete login.
-    fn validate_mail_options(&self) -> Result<(), ConfigError> {
-        let is_proxy_valid = self.proxy.is_none() || self.token_url.is_some();
-        self.require_valid_setting(is_proxy_valid, "proxy", "applies to webhooks and `token_url` only")?;
-        self.require_valid_setting(self.format.is_none(), "format", "applies to webhooks only")?;
-        self.validate_oauth()?;
-        let is_paired = self.user.is_some() == self.key_file.is_some();
-        self.require_valid_setting(is_paired, "user", "set both `user` and `key_file`, or neither")
     }
 
     fn parse_mailbox(&self, key: &'static str, text: &str) -> Result<Mailbox, ConfigError> {

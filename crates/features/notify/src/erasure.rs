@@ -5,7 +5,6 @@ use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, Sub
 use cresset_hub::tables::Table;
 
 use crate::config::SubscriptionOverride;
-use crate::slot::ChannelSlot;
 use crate::{NotificationTopic, Notifier, SubscribeError};
 
 impl GatewayData for Notifier {
@@ -22,38 +21,28 @@ impl GatewayData for Notifier {
     ) -> Result<(), ServiceError> {
         for slot in &self.channels {
             let name = &slot.configured.name;
-            let Some(stored) = self.overrides.get_json::<SubscriptionOverride>(name)? else { continue };
+            let Some(mut stored) = self.overrides.get_json::<SubscriptionOverride>(name)? else { continue };
             if !stored.subscription.watch.iter().any(|value| needle.is_in_text(value)) {
                 continue;
             }
 
             let should_erase = visit(SubjectDataItem::new("watch list of channel", name, None).with_rest_kept(true))?;
             if should_erase {
-                erase_watched_values(slot, stored, needle)?;
+                // The topic `watch` is not valid without values.
+                let subscription = &mut stored.subscription;
+                subscription.watch.retain(|value| !needle.is_in_text(value));
+                if subscription.watch.is_empty() {
+                    subscription.topics.remove(&NotificationTopic::Watch);
+                }
+
+                let result = match slot.replace_subscription(Some(stored)) {
+                    // Nothing valid is left, so the configured subscription applies again.
+                    Err(SubscribeError::Invalid(_)) => slot.replace_subscription(None),
+                    result => result,
+                };
+                result.map_err(|error| ServiceError::internal(error.to_string()))?;
             }
         }
         Ok(())
     }
-}
-
-/// Removes the values that match `needle` from a channel's stored watch list.
-fn erase_watched_values(
-    slot: &ChannelSlot,
-    mut stored: SubscriptionOverride,
-    needle: &SubjectValueMatcher,
-) -> Result<(), ServiceError> {
-    // The topic `watch` is not valid without values.
-    let subscription = &mut stored.subscription;
-    subscription.watch.retain(|value| !needle.is_in_text(value));
-    if subscription.watch.is_empty() {
-        subscription.topics.remove(&NotificationTopic::Watch);
-    }
-
-    let result = match slot.replace_subscription(Some(stored)) {
-        // Nothing valid is left, so the configured subscription applies again.
-        Err(SubscribeError::Invalid(_)) => slot.replace_subscription(None),
-        result => result,
-    };
-    result.map_err(|error| ServiceError::internal(error.to_string()))?;
-    Ok(())
 }

@@ -160,7 +160,8 @@ impl Outbox {
 }
 
 pub(crate) fn encode_state_row(name: impl Into<String>, value: &impl Serialize) -> StateRow {
-    (name.into(), Some(encode(value)))
+    // Serialising strings, numbers and maps with string keys cannot fail.
+    (name.into(), Some(serde_json::to_vec(value).unwrap_or_default()))
 }
 
 pub(crate) fn generate_delivery_id() -> Result<String, ServiceError> {
@@ -168,9 +169,4 @@ pub(crate) fn generate_delivery_id() -> Result<String, ServiceError> {
     aws_lc_rs::rand::fill(&mut id)
         .map_err(|_| ServiceError::internal("the system's random number generator failed"))?;
     Ok(HEXLOWER.encode(&id))
-}
-
-fn encode(value: &impl Serialize) -> Vec<u8> {
-    // Serialising strings, numbers and maps with string keys cannot fail.
-    serde_json::to_vec(value).unwrap_or_default()
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_gateway::connector::{self, Connector, StepProgress, StepTrigger};
+use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_tasks::block_in_place;
 use tokio::time::Instant;
@@ -53,34 +54,29 @@ impl OutboxSender {
             self.requeue_at = Instant::now() + Duration::from_secs(DEFERRAL_S);
         }
 
-        let progress = send_first_entry(channel, &transport).await?;
+        let mut progress = StepProgress::Idle;
+        if let Some(mut entry) = block_in_place(|| outbox.load_first_dropping_unreadable())? {
+            match deliver_entry(channel, &transport, &mut entry).await {
+                Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
+
+                // The server works, so set this entry aside and go on with the others.
+                Err(Rejected(error)) => {
+                    tracing::warn!(channel = channel.config.name, error, "a notification was rejected; retrying later");
+                    block_in_place(|| outbox.defer(&entry))?;
+                    channel.record_rejection(error);
+                }
+                Err(failure) => return Err(failure),
+            }
+
+            progress = StepProgress::More;
+        }
+
         if outbox.backlog() == 0 {
             channel.clear_rejections();
         }
         self.transport = Some(transport);
         Ok(progress)
     }
-}
-
-/// Sends the first entry of the outbox, if there is one, and removes or defers it.
-async fn send_first_entry(channel: &Channel, transport: &Transport) -> Result<StepProgress, DeliveryError> {
-    let outbox = &channel.outbox;
-    let Some(mut entry) = block_in_place(|| outbox.load_first_dropping_unreadable())? else {
-        return Ok(StepProgress::Idle);
-    };
-
-    match deliver_entry(channel, transport, &mut entry).await {
-        Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
-
-        // The server works, so set this entry aside and go on with the others.
-        Err(Rejected(error)) => {
-            tracing::warn!(channel = channel.config.name, error, "a notification was rejected; retrying later");
-            block_in_place(|| outbox.defer(&entry))?;
-            channel.record_rejection(error);
-        }
-        Err(failure) => return Err(failure),
-    }
-    Ok(StepProgress::More)
 }
 
 /// Sends a test message to every recipient, and records the outcome in the channel's health.
@@ -107,7 +103,7 @@ async fn send_test(channel: &Channel) -> Result<(), DeliveryError> {
 /// Succeeds without sending if the notice has become obsolete. If sending fails, the last failure is returned.
 async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut OutboxEntry) -> Result<(), DeliveryError> {
     let Some(notice) = block_in_place(|| compose_notice(&channel.config, &channel.sources, &entry.item))? else {
-        return block_in_place(|| record_warning_outcome(channel, entry, None));
+        return Ok(block_in_place(|| record_warning_outcome(channel, entry, None))?);
     };
 
     // What leaves the organisation must wait while the hub has stopped sharing, as in an emergency stop.
@@ -127,7 +123,10 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
         match transport.send(&recipient, &entry.delivery, &notice).await {
             Ok(()) => block_in_place(|| {
                 record_warning_outcome(channel, entry, Some(&notice))?;
-                record_acceptance(channel, entry, recipient)
+                // Store this at once, so that a retry skips this recipient.
+                entry.accepted.push(recipient);
+                channel.outbox.update(entry)?;
+                channel.record_success()
             })?,
 
             // A rejection concerns only this recipient. Any other failure would affect the rest too.
@@ -140,21 +139,20 @@ async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut Out
     }
 
     // If this is an early warning for EU bodies, record it as delivered once any recipient has it.
-    if !entry.accepted.is_empty() {
-        record_early_warning_delivery(channel, &notice)?;
+    // That counts only if the notice included its content.
+    if !entry.accepted.is_empty()
+        && channel.config.sends_early_warnings()
+        && !notice.is_withheld
+        && let Some(warning) = notice.id.as_deref().and_then(|id| ObjectUuid::parse_hyphenated(id).ok())
+    {
+        block_in_place(|| channel.sources.alerts.record_delivery(&warning, &channel.config.name))?;
     }
+
     outcome
 }
 
-/// Stores at once that `recipient` has accepted an entry, so that a retry skips this recipient.
-fn record_acceptance(channel: &Channel, entry: &mut OutboxEntry, recipient: String) -> Result<(), DeliveryError> {
-    entry.accepted.push(recipient);
-    channel.outbox.update(entry)?;
-    Ok(channel.record_success()?)
-}
-
 /// Records that a warning for a constituent was accepted as the notice `sent`, or else that it was dropped.
-fn record_warning_outcome(channel: &Channel, entry: &OutboxEntry, sent: Option<&Notice>) -> Result<(), DeliveryError> {
+fn record_warning_outcome(channel: &Channel, entry: &OutboxEntry, sent: Option<&Notice>) -> Result<(), ServiceError> {
     let OutboxItem::Warning(passed) = &entry.item else { return Ok(()) };
     let row = match sent {
         Some(notice) => {
@@ -168,7 +166,7 @@ fn record_warning_outcome(channel: &Channel, entry: &OutboxEntry, sent: Option<&
         // Another recipient has it already, which remains true.
         None => return Ok(()),
     };
-    Ok(channel.outbox.enqueue_with_state(Vec::new(), vec![row])?)
+    channel.outbox.enqueue_with_state(Vec::new(), vec![row])
 }
 
 /// Holds back what leaves the organisation while the hub may not release data.
@@ -183,17 +181,6 @@ fn check_may_send(channel: &Channel, item: &OutboxItem) -> Result<(), DeliveryEr
         && channel.sources.hub.membership().stopped.is_some()
     {
         return Err(Unavailable("releases are stopped; `cresset audit orders` shows who stopped them".to_owned()));
-    }
-    Ok(())
-}
-
-/// Records the delivery of an early warning, which counts only if the notice included its content.
-fn record_early_warning_delivery(channel: &Channel, notice: &Notice) -> Result<(), DeliveryError> {
-    if channel.config.sends_early_warnings()
-        && !notice.is_withheld
-        && let Some(warning) = notice.id.as_deref().and_then(|id| ObjectUuid::parse_hyphenated(id).ok())
-    {
-        block_in_place(|| channel.sources.alerts.record_delivery(&warning, &channel.config.name))?;
     }
     Ok(())
 }

@@ -1,11 +1,12 @@
 //! `cresset transfer`: files to and from other consortia.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Subcommand;
 use cresset_api::client::ControlClient;
 use cresset_api::output::target;
 use cresset_api::{CommandResult, Output, Table, files};
+use cresset_gateway::TargetStatus;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 
@@ -69,48 +70,36 @@ pub enum TransferCommand {
 /// Runs `cresset transfer`: sends the subcommand to the hub's control socket, and prints the response.
 pub fn run_transfer_command(client: &ControlClient, command: &TransferCommand, output: Output) -> CommandResult {
     match command {
-        TransferCommand::Key { out, replace } => write_public_key(client, *replace, out, output),
+        TransferCommand::Key { out, replace } => {
+            let response = client.call(if *replace { control::REPLACE_KEY } else { control::SHOW_KEY }, &())?;
+            files::write(out, response.key.as_bytes())?;
+            output.print_success(&response, |response| {
+                format!("Wrote {}. Give it to the sender.\nfingerprint {}", out.display(), response.fingerprint)
+            })
+        }
         TransferCommand::Status => output.print_success(&client.call(control::STATUS, &())?, format_status),
-        TransferCommand::Resend { name, from } => request_resend(client, name, *from, output),
-        TransferCommand::Resume { partner, reason } => resume_import(client, partner, reason, output),
-        TransferCommand::ImportRoster { partner, file } => import_roster(client, partner, file, output),
+        TransferCommand::Resend { name, from } => {
+            let request = ResendRequest { name: name.clone(), from: *from };
+            let response = client.call(control::RESEND, &request)?;
+            let name = escape_untrusted(&response.target.name);
+            output.print_success(&response, |_| {
+                format!("Resending to {name} the current state of all objects from file {from} onwards.")
+            })
+        }
+        TransferCommand::Resume { partner, reason } => {
+            let request = ResumeRequest { partner: partner.to_owned(), reason: reason.to_owned() };
+            let response = client.call(control::RESUME, &request)?;
+            output.print_success(&response, |_| format!("Resumed the import from {}.", escape_untrusted(partner)))
+        }
+        TransferCommand::ImportRoster { partner, file } => {
+            let content = files::read_file_or_stdin(file, ROSTER_CHAIN_BYTES_MAX)?;
+            let status = client.upload(control::IMPORT_ROSTER.at(partner), &(), content)?;
+            output.print_success(&status, |status| match &status.paused {
+                Some(reason) => format!("Imported. No objects are transferred: {}", escape_untrusted(reason)),
+                None => format!("Imported. The hub that sends for {} is not suspended.", escape_untrusted(partner)),
+            })
+        }
     }
-}
-
-/// Writes the key to which senders encrypt their files.
-fn write_public_key(client: &ControlClient, replaces: bool, out: &Path, output: Output) -> CommandResult {
-    let response = client.call(if replaces { control::REPLACE_KEY } else { control::SHOW_KEY }, &())?;
-    files::write(out, response.key.as_bytes())?;
-    output.print_success(&response, |response| {
-        format!("Wrote {}. Give it to the sender.\nfingerprint {}", out.display(), response.fingerprint)
-    })
-}
-
-/// Asks the hub to send the objects of file number `from` and later ones again.
-fn request_resend(client: &ControlClient, name: &str, from: u64, output: Output) -> CommandResult {
-    let request = ResendRequest { name: name.to_owned(), from };
-    let response = client.call(control::RESEND, &request)?;
-    let name = escape_untrusted(&response.target.name);
-    output.print_success(&response, |_| {
-        format!("Resending to {name} the current state of all objects from file {from} onwards.")
-    })
-}
-
-/// Resumes an import that a fork of the partner's log has stopped.
-fn resume_import(client: &ControlClient, partner: &str, reason: &str, output: Output) -> CommandResult {
-    let request = ResumeRequest { partner: partner.to_owned(), reason: reason.to_owned() };
-    let response = client.call(control::RESUME, &request)?;
-    output.print_success(&response, |_| format!("Resumed the import from {}.", escape_untrusted(partner)))
-}
-
-/// Uploads a partner's roster or suspension.
-fn import_roster(client: &ControlClient, partner: &str, file: &Path, output: Output) -> CommandResult {
-    let content = files::read_file_or_stdin(file, ROSTER_CHAIN_BYTES_MAX)?;
-    let status = client.upload(control::IMPORT_ROSTER.at(partner), &(), content)?;
-    output.print_success(&status, |status| match &status.paused {
-        Some(reason) => format!("Imported. No objects are transferred: {}", escape_untrusted(reason)),
-        None => format!("Imported. The hub that sends for {} is not suspended.", escape_untrusted(partner)),
-    })
 }
 
 fn format_status(status: &TransferStatus) -> String {
@@ -135,32 +124,12 @@ fn format_partners(partners: &[PartnerStatus]) -> String {
 
 /// Formats the state of one incoming transfer, with its missing and rejected files, skipped objects and forks.
 fn format_incoming(import: &ImportStatus) -> String {
-    let mut table = Table::new(2);
+    let mut table = start_table(&import.target);
     let totals = import.totals;
-    table.add_row(["state", &target::format_connector_health(&import.target)]);
-    for (name, text) in target::build_error_and_hint_rows(import.target.error.as_ref()) {
-        table.add_row([name, &text]);
-    }
+
     table.add_row(["last file", &format_last_file(import.last_file, import.last_imported)]);
     table.add_row(["imported", &format_counts(totals.files, totals.objects, totals.withdrawals)]);
-    add_file_problem_rows(&mut table, import);
-    add_skipped_object_rows(&mut table, import);
-    for fork in &import.forks {
-        table.add_row(["fork", &format_fork(fork)]);
-    }
 
-    // Print the commands outside the table, which would wrap them.
-    let commands: String = import.missing.iter().map(format_resend_request).collect();
-    format!(
-        "From {}: {}\n{}{commands}",
-        escape_untrusted(&import.target.name),
-        escape_untrusted(&import.directory),
-        table.render()
-    )
-}
-
-/// Adds the files that are missing, waiting or set aside.
-fn add_file_problem_rows(table: &mut Table, import: &ImportStatus) {
     for missing in &import.missing {
         table.add_row(["missing", &format_gaps(missing)]);
     }
@@ -170,10 +139,7 @@ fn add_file_problem_rows(table: &mut Table, import: &ImportStatus) {
     for file in import.set_aside.iter().rev().take(SHOWN_MAX) {
         table.add_row(["set aside", &format!("{}: {}", file.file, file.cause)]);
     }
-}
 
-/// Adds the number of skipped objects, and the cause for the newest ones.
-fn add_skipped_object_rows(table: &mut Table, import: &ImportStatus) {
     if import.totals.skipped > 0 {
         table.add_row(["skipped", &format!("{} in all; the newest:", import.totals.skipped)]);
     }
@@ -184,11 +150,25 @@ fn add_skipped_object_rows(table: &mut Table, import: &ImportStatus) {
             table.add_row(["", &format!("hint: {hint}")]);
         }
     }
-}
 
-/// Says which command makes the sender replace the missing files.
-fn format_resend_request(missing: &MissingFiles) -> String {
-    format!("  Ask the operator of {} to run:\n    {}\n", escape_untrusted(&missing.sender), missing.resend)
+    for fork in &import.forks {
+        table.add_row(["fork", &format_fork(fork)]);
+    }
+
+    // Print the commands outside the table, which would wrap them.
+    let commands: String = import
+        .missing
+        .iter()
+        .map(|missing| {
+            format!("  Ask the operator of {} to run:\n    {}\n", escape_untrusted(&missing.sender), missing.resend)
+        })
+        .collect();
+    format!(
+        "From {}: {}\n{}{commands}",
+        escape_untrusted(&import.target.name),
+        escape_untrusted(&import.directory),
+        table.render()
+    )
 }
 
 /// Formats the numbers of missing files, as in `3, 7-9`.
@@ -215,11 +195,7 @@ fn format_fork(fork: &PartnerLogFork) -> String {
 /// Formats one outgoing transfer for `cresset transfer status`, as a heading and a table: its health, what it may
 /// send, and what it has sent. A transfer carries objects to another consortium as a series of numbered files.
 fn format_outgoing(export: &ExportStatus) -> String {
-    let mut table = Table::new(2);
-    table.add_row(["state", &target::format_connector_health(&export.target)]);
-    for (name, text) in target::build_error_and_hint_rows(export.target.error.as_ref()) {
-        table.add_row([name, &text]);
-    }
+    let mut table = start_table(&export.target);
 
     // The ceiling is the strictest sharing label that may be sent. Without one, no content is sent.
     let scope = export.ceiling.as_ref().map_or_else(|| "only withdrawals".to_owned(), |tlp| format!("up to {tlp}"));
@@ -228,12 +204,6 @@ fn format_outgoing(export: &ExportStatus) -> String {
         table.add_row(["paused", reason]);
     }
 
-    add_export_progress_rows(&mut table, export);
-    format!("To {}: {}\n{}", escape_untrusted(&export.target.name), escape_untrusted(&export.directory), table.render())
-}
-
-/// Adds what was sent, and any running resend or earlier restore.
-fn add_export_progress_rows(table: &mut Table, export: &ExportStatus) {
     table.add_row(["last file", &format_last_file(export.last_file, export.last_written)]);
     table.add_row(["sent", &format_counts(export.files, export.sent, export.withdrawn)]);
     if let Some(from) = export.resending_from {
@@ -242,6 +212,8 @@ fn add_export_progress_rows(table: &mut Table, export: &ExportStatus) {
     if let Some(at) = export.restored {
         table.add_row(["restored", &format_utc_time(at)]);
     }
+
+    format!("To {}: {}\n{}", escape_untrusted(&export.target.name), escape_untrusted(&export.directory), table.render())
 }
 
 fn format_last_file(number: Option<u64>, at: Option<u64>) -> String {
@@ -253,6 +225,16 @@ fn format_last_file(number: Option<u64>, at: Option<u64>) -> String {
 
 fn format_counts(files: u64, objects: u64, withdrawals: u64) -> String {
     format!("files {files}, objects {objects}, withdrawals {withdrawals}")
+}
+
+/// Starts the table of one transfer with its state, and its error if it has one.
+fn start_table(status: &TargetStatus) -> Table {
+    let mut table = Table::new(2);
+    table.add_row(["state", &target::format_connector_health(status)]);
+    for (name, text) in target::build_error_and_hint_rows(status.error.as_ref()) {
+        table.add_row([name, &text]);
+    }
+    table
 }
 
 #[cfg(test)]

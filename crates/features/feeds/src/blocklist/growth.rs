@@ -102,51 +102,35 @@ fn assign_statuses_within_growth_limit(
         }
     }
 
-    let mut window = GrowthWindow { new_values, admitted: VecDeque::new(), used: 0, limit };
-    undecided.iter().map(|object| window.try_admit(object)).collect()
-}
+    // The arrival times and the growth of the objects that were admitted within the window, and the sum of that growth.
+    let mut admitted = VecDeque::<(u64, usize)>::new();
+    let mut used = 0;
+    let mut statuses = Vec::with_capacity(undecided.len());
 
-/// The growth of one source within a sliding window of [`GROWTH_WINDOW_S`].
-struct GrowthWindow<'a> {
-    /// The values that no accepted or admitted object has.
-    new_values: HashSet<&'a str>,
-    /// The arrival time and growth of each admitted object that is still within the window.
-    admitted: VecDeque<(u64, usize)>,
-    used: usize,
-    limit: usize,
-}
-
-impl GrowthWindow<'_> {
-    /// Lists `object` if its new values fit within the limit, and otherwise makes it wait.
-    fn try_admit(&mut self, object: &BlockListObject) -> ListingStatus {
+    for object in undecided {
         let (arrived, _) = object.queue_position();
-        self.expire_admissions_outside_window(arrived);
+        while let Some((_, count)) = admitted.pop_front_if(|(time, _)| *time + GROWTH_WINDOW_S <= arrived) {
+            used -= count;
+        }
 
-        let mut added: Vec<&str> = object.added_values().filter(|text| self.new_values.contains(text)).collect();
+        let mut added: Vec<&str> = object.added_values().filter(|text| new_values.contains(text)).collect();
         added.dedup();
 
         // Values that replace those which a feed has dropped are not growth.
         let replaceable = object.base.as_ref().map_or(0, |base| base.replaceable);
         let growth = added.len().saturating_sub(replaceable);
-        if self.used + growth > self.limit {
-            return ListingStatus::Waiting(added.len());
+        if used + growth > limit {
+            statuses.push(ListingStatus::Waiting(added.len()));
+            continue;
         }
 
-        self.used += growth;
-        self.admitted.push_back((arrived, growth));
+        used += growth;
+        admitted.push_back((arrived, growth));
         for text in added {
-            self.new_values.remove(text);
+            new_values.remove(text);
         }
-        ListingStatus::Listed
+        statuses.push(ListingStatus::Listed);
     }
 
-    /// Forgets the growth that has left the window by `now`.
-    fn expire_admissions_outside_window(&mut self, now: u64) {
-        while let Some(&(time, count)) = self.admitted.front()
-            && time + GROWTH_WINDOW_S <= now
-        {
-            self.used -= count;
-            self.admitted.pop_front();
-        }
-    }
+    statuses
 }

@@ -44,11 +44,6 @@ struct TableRowRef {
 }
 
 impl TableRowRef {
-    fn to_candidate<'a>(self, parts: &[&'a BlockListObject]) -> Option<Candidate<'a, Self>> {
-        let part = *parts.get(self.table as usize)?;
-        Candidate::new(self, part, self.row as usize)
-    }
-
     /// Returns the key under which this row's value is sorted and merged.
     fn to_value_key<'a>(self, parts: &[&'a BlockListObject], filter: &BlockListFilter) -> Option<ValueKey<'a>> {
         let part = *parts.get(self.table as usize)?;
@@ -98,7 +93,9 @@ impl MergedBlockList {
             // Only for speed: bring the next rows into the processor's cache.
             builder.advance_and_prefetch_rows(&sorted, reports.len());
             candidates.clear();
-            candidates.extend(reports.iter().filter_map(|report| report.position.to_candidate(&parts)));
+            candidates.extend(reports.iter().filter_map(|PrefixedRow { position, .. }| {
+                Candidate::new(*position, parts.get(position.table as usize)?, position.row as usize)
+            }));
 
             // Most values have one report, and most reports of an object are alike.
             let mut decide = || decide_value(&candidates, filter, grouper, now);
@@ -117,17 +114,6 @@ impl MergedBlockList {
         }
 
         builder.finish(now)
-    }
-
-    /// Stores the entries in the order of their rank, and adds them to `digest`.
-    fn sort_store_and_hash_entries(&mut self, mut ranked: Vec<(Rank, TableRowRef)>, digest: &mut BlockListHasher) {
-        // The sort is stable, so ties stay in alphabetical order.
-        ranked.sort_by_key(|(rank, _)| *rank);
-        (self.ranks, self.entries) = ranked.into_iter().unzip();
-
-        for (table, row) in self.rows(&self.entries) {
-            digest.hash_entry(table, row, &self.filter);
-        }
     }
 
     /// The entries of a value with this rank. If there are none, the empty range at which they would be.
@@ -238,9 +224,16 @@ impl BlockListBuilder {
 
     /// Puts a ranked list in order, and completes the digest.
     fn finish(self, now: u64) -> MergedBlockList {
-        let Self { mut list, mut digest, ranked, .. } = self;
+        let Self { mut list, mut digest, mut ranked, .. } = self;
         if list.filter.is_ranked {
-            list.sort_store_and_hash_entries(ranked, &mut digest);
+            // The sort is stable, so ties stay in alphabetical order.
+            ranked.sort_by_key(|(rank, _)| *rank);
+            (list.ranks, list.entries) = ranked.into_iter().unzip();
+
+            for (table, row) in list.rows(&list.entries) {
+                digest.hash_entry(table, row, &list.filter);
+            }
+
             list.valid.end = list.valid.end.min(now + RANKED_AGE_MAX_S);
         }
 
@@ -361,12 +354,6 @@ impl<'a, S> Candidate<'a, S> {
         CheckedReport { reporter: None, report: self.report, obstacle: self.obstacle }
     }
 
-    /// Some firewalls want URLs without `https://`. Such an entry may match far more than the original URL.
-    fn is_unsafe_without_scheme(&self, filter: &BlockListFilter, guard: &Guard) -> bool {
-        filter.strips_scheme(self.row)
-            && filter::is_unsafe_firewall_entry(filter.entry_text(&self.part.table, self.row), guard)
-    }
-
     fn pattern(&self) -> &'a str {
         self.part.table.pattern(self.row)
     }
@@ -414,6 +401,12 @@ impl Verdict {
                 candidate.to_checked_report().counts_for(filter.usage()) && candidate.report.is_valid_at(now)
             });
         }
+
+        // Some firewalls want URLs without `https://`. Such an entry may match far more than the original URL.
+        let is_unsafe = |first: &Candidate<'_, S>| {
+            filter.strips_scheme(first.row)
+                && filter::is_unsafe_firewall_entry(filter.entry_text(&first.part.table, first.row), guard)
+        };
         let strictest_label = candidates.iter().map(|candidate| candidate.row.tlp).max();
 
         let outcome = match (verdict.exclusion, strictest_label) {
@@ -425,9 +418,7 @@ impl Verdict {
             (Some(ExclusionReason::LowScore { .. }), _) => Outcome::LowScore,
             (Some(_), _) | (None, None) => Outcome::Invalid,
             _ if recent_until <= now => Outcome::NotRecent,
-            _ if candidates.first().is_some_and(|first| first.is_unsafe_without_scheme(filter, guard)) => {
-                Outcome::UnsafeWithoutScheme
-            }
+            _ if candidates.first().is_some_and(is_unsafe) => Outcome::UnsafeWithoutScheme,
             (None, Some(tlp)) => Outcome::Listed(tlp),
         };
         if !matches!(outcome, Outcome::Listed(_)) {

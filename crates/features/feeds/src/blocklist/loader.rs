@@ -7,7 +7,6 @@ use std::sync::{Arc, Weak};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Extracted, ObjectHandle, ReadGrant, Reader};
 use cresset_hub::detection::IndicatorReport;
-use cresset_hub::error::ServiceError;
 use cresset_hub::sightings::FalsePositives;
 use cresset_interop::benign::Guard;
 use cresset_protocol::ids::{HubId, ObjectUuid};
@@ -25,14 +24,6 @@ use super::object::{
 /// The reports of one object as they count for the organisations that dispute them, by organisation and row.
 pub(super) type DisputedRows = BTreeMap<ObjectUuid, BTreeMap<usize, IndicatorReport>>;
 
-/// What sightings change about the rows of one object.
-#[derive(Default)]
-struct SightingEffects {
-    /// The changed reports that every organisation sees, by row.
-    sighted: Vec<(usize, IndicatorReport)>,
-    disputed: DisputedRows,
-}
-
 pub(super) struct ViewRefreshInputs<'a> {
     pub(super) context: &'a GatewayContext,
     pub(super) reader: &'a Reader<'a>,
@@ -45,13 +36,6 @@ pub(super) struct ViewRefreshInputs<'a> {
 }
 
 impl ViewRefreshInputs<'_> {
-    pub(super) fn fail_if_cancelled(&self) -> Result<(), ServiceError> {
-        if self.reader.is_cancelled() {
-            return Err(ServiceError::retryable_error("the request for a block list was cancelled"));
-        }
-        Ok(())
-    }
-
     /// Applies sightings to an object's rows. Returns the object as every organisation sees it, and the rows that
     /// single organisations dispute.
     pub(super) fn load_object_with_disputes(
@@ -59,11 +43,35 @@ impl ViewRefreshInputs<'_> {
         handle: &ObjectHandle,
         table: Arc<BlockValueTable>,
     ) -> Result<(BlockListObject, DisputedRows), StoreError> {
-        let SightingEffects { sighted, disputed } = if table.rows.is_empty() {
-            SightingEffects::default()
-        } else {
-            self.compute_sighting_effects(handle, &table)?
-        };
+        // Each row is a value, with a report from which it is scored. A sighting is an organisation's feedback
+        // that it has seen the value, or that it is a false positive. It changes the report for everybody
+        // (`sighted`), or for single organisations (`disputed`).
+        let mut sighted = Vec::new();
+        let mut disputed = DisputedRows::new();
+
+        if !table.rows.is_empty()
+            && let summaries = self.context.sightings.summarise_for_all_organisations(self.reader, handle)?
+            && !(summaries.is_empty() && self.false_positives.is_empty())
+        {
+            for (row_index, row) in table.rows.iter().enumerate() {
+                // Combine the feedback on this object with the false positives that are remembered for the value
+                // itself.
+                let mut sightings = summaries.get(&row.indicator).cloned().unwrap_or_default();
+                self.false_positives.merge_value_reports_into_sightings(&mut sightings, self.reader, table.text(row));
+
+                // To save memory, keep only the reports that sightings have changed.
+                let report = row.report.with_sightings(sightings.common);
+                if report != row.report {
+                    sighted.push((row_index, report));
+                }
+
+                // An organisation that disputes the value gets a report of its own.
+                for organisation in sightings.disputing_organisations() {
+                    let own_report = row.report.with_sightings(sightings.latest_times_for_organisation(organisation));
+                    disputed.entry(*organisation).or_default().insert(row_index, own_report);
+                }
+            }
+        }
 
         let object = BlockListObject {
             benign: table.get_or_compute_benign_rows(&self.guard),
@@ -75,42 +83,6 @@ impl ViewRefreshInputs<'_> {
             base: None,
         };
         Ok((object, disputed))
-    }
-
-    /// Works out how feedback changes the block list values of one object. Each row of `table` is a value, such as
-    /// an address, with a report from which it is scored. A sighting is an organisation's feedback that it has seen
-    /// the value, or that it is a false positive. Returns the changed reports: those for everybody, and those for
-    /// single organisations.
-    fn compute_sighting_effects(
-        &self,
-        handle: &ObjectHandle,
-        table: &BlockValueTable,
-    ) -> Result<SightingEffects, StoreError> {
-        let mut effects = SightingEffects::default();
-        let summaries = self.context.sightings.summarise_for_all_organisations(self.reader, handle)?;
-        if summaries.is_empty() && self.false_positives.is_empty() {
-            return Ok(effects);
-        }
-
-        for (row_index, row) in table.rows.iter().enumerate() {
-            // Combine the feedback on this object with the false positives that are remembered for the value
-            // itself.
-            let mut sightings = summaries.get(&row.indicator).cloned().unwrap_or_default();
-            self.false_positives.merge_value_reports_into_sightings(&mut sightings, self.reader, table.text(row));
-
-            // To save memory, keep only the reports that sightings have changed.
-            let report = row.report.with_sightings(sightings.common);
-            if report != row.report {
-                effects.sighted.push((row_index, report));
-            }
-
-            // An organisation that disputes the value gets a report of its own.
-            for organisation in sightings.disputing_organisations() {
-                let own_report = row.report.with_sightings(sightings.latest_times_for_organisation(organisation));
-                effects.disputed.entry(*organisation).or_default().insert(row_index, own_report);
-            }
-        }
-        Ok(effects)
     }
 
     /// Applies the guard and the growth limits.
@@ -147,7 +119,14 @@ impl ViewRefreshInputs<'_> {
         }
 
         // Search the object's history for when its first unaccepted version arrived, and for the last accepted one.
-        let versions = self.list_live_and_superseded_versions(&uuid)?;
+        let mut versions = Vec::new();
+        for version in self.reader.list_version_handles(&uuid)? {
+            // The values of a version that was only superseded do not count as growth again.
+            if !version.is_withdrawn || self.reader.is_superseded(&version)? {
+                versions.push(version);
+            }
+        }
+
         let arrival = self.find_first_unaccepted_arrival(part, &versions, source)?;
         let accepted = versions.into_iter().rfind(|version| {
             let stored = version.stored.0;
@@ -196,33 +175,16 @@ impl ViewRefreshInputs<'_> {
 
         let accepted_values: HashSet<&str> = extracted.rows.iter().map(|value| value.text.as_str()).collect();
         let has_row = current.rows.iter().map(|row| accepted_values.contains(current.text(row))).collect();
-        Ok((has_row, self.count_values_dropped_since_acceptance(&extracted, current)))
-    }
 
-    /// The versions that nobody has withdrawn or destroyed. The values of one that was only superseded do not count as growth again.
-    fn list_live_and_superseded_versions(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
-        let mut versions = Vec::new();
-        for version in self.reader.list_version_handles(uuid)? {
-            if !version.is_withdrawn || self.reader.is_superseded(&version)? {
-                versions.push(version);
-            }
+        if !extracted.grant.is_feed_edition() {
+            return Ok((has_row, 0));
         }
-        Ok(versions)
-    }
 
-    /// How many distinct values of a feed's accepted edition the current one has dropped. Benign ones never counted, so they make no
-    /// room either.
-    fn count_values_dropped_since_acceptance(
-        &self,
-        accepted: &Extracted<ExtractedValue>,
-        current: &BlockValueTable,
-    ) -> usize {
-        if !accepted.grant.is_feed_edition() {
-            return 0;
-        }
-        let dropped = accepted.rows.iter().filter(|value| current.find_row_index(&value.text).is_none());
+        // Count the distinct values that a feed has dropped. Benign ones never counted, so they make no room
+        // either.
+        let dropped = extracted.rows.iter().filter(|value| current.find_row_index(&value.text).is_none());
         let counted = dropped.filter(|value| !current.is_guarded(value.form(), &value.text, &self.guard));
-        counted.map(|value| value.text.as_str()).collect::<HashSet<_>>().len()
+        Ok((has_row, counted.map(|value| value.text.as_str()).collect::<HashSet<_>>().len()))
     }
 }
 
@@ -277,7 +239,12 @@ impl ValueTableRegistry {
         };
         let (batch, others): (Vec<_>, Vec<_>) = handles.into_iter().partition(is_batched);
 
-        let build = |handle: &ObjectHandle, extracted| self.build_and_intern_table(reader, handle, extracted);
+        let build = |handle: &ObjectHandle, extracted: Option<Extracted<ExtractedValue>>| {
+            let Some(Extracted { grant, rows }) = extracted else { return Ok(None) };
+            let mut builder = TableBuilder::new(handle, reader.load_report_time(handle)?, rows.len());
+            builder.extend(rows);
+            Ok(Some(self.intern_table(builder.finish(handle, &grant))))
+        };
         for (handle, table) in batch.iter().zip(reader.map_extracts_in_parallel::<BlockListExtract, _>(&batch, build)?)
         {
             visit(handle, table)?;
@@ -288,19 +255,6 @@ impl ValueTableRegistry {
             visit(handle, self.get_or_load_visible_table(reader, handle, grant?)?)?;
         }
         Ok(())
-    }
-
-    /// Builds a table from rows that were read in a batch, and registers it.
-    fn build_and_intern_table(
-        &self,
-        reader: &Reader<'_>,
-        handle: &ObjectHandle,
-        extracted: Option<Extracted<ExtractedValue>>,
-    ) -> Result<VisibleTable, StoreError> {
-        let Some(Extracted { grant, rows }) = extracted else { return Ok(None) };
-        let mut builder = TableBuilder::new(handle, reader.load_report_time(handle)?, rows.len());
-        builder.extend(rows);
-        Ok(Some(self.intern_table(builder.finish(handle, &grant))))
     }
 
     /// Registers a table. If an equal one is already in use, returns that one instead.

@@ -3,7 +3,6 @@
 
 use std::hash::{Hash, Hasher};
 use std::hint::black_box;
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -73,7 +72,7 @@ impl BlockListObject {
     /// What keeps a row out of the lists, whatever other objects say.
     pub(super) fn find_row_obstacle(&self, at: usize) -> Option<ExclusionReason> {
         match self.listing_status {
-            _ if self.benign.contains(at) => Some(ExclusionReason::Benign),
+            _ if self.benign.rows.binary_search(&at).is_ok() => Some(ExclusionReason::Benign),
             ListingStatus::Listed => None,
             _ if self.is_in_accepted_version(at) => None,
             ListingStatus::Waiting(_) => Some(ExclusionReason::Waiting),
@@ -92,12 +91,12 @@ impl BlockListObject {
 
     /// The number of rows that are not benign.
     pub(super) fn count_non_benign_rows(&self) -> usize {
-        self.table.rows.len() - self.benign.count()
+        self.table.rows.len() - self.benign.rows.len()
     }
 
     /// The rows that are not benign, each with whether the last accepted version has its value too.
     pub(super) fn iter_non_benign_rows(&self) -> impl Iterator<Item = (&BlockValueRow, bool)> {
-        let rows = self.table.rows.iter().enumerate().filter(|(at, _)| !self.benign.contains(*at));
+        let rows = self.table.rows.iter().enumerate().filter(|(at, _)| self.benign.rows.binary_search(at).is_err());
         rows.map(|(at, row)| (row, self.is_in_accepted_version(at)))
     }
 
@@ -172,16 +171,6 @@ pub(super) struct BenignRows {
     rows: Box<[usize]>,
 }
 
-impl BenignRows {
-    pub(super) fn contains(&self, row: usize) -> bool {
-        self.rows.binary_search(&row).is_ok()
-    }
-
-    pub(super) fn count(&self) -> usize {
-        self.rows.len()
-    }
-}
-
 impl BlockValueTable {
     /// Checks the rows against the guard, once for all views.
     pub(super) fn get_or_compute_benign_rows(&self, guard: &Guard) -> Arc<BenignRows> {
@@ -193,14 +182,10 @@ impl BlockValueTable {
 
         let count = self.rows.len();
         let parts = (0..count).step_by(CHECKED_ROWS).map(|first| first..count.min(first + CHECKED_ROWS));
-        let benign = map_read_parts(parts.collect(), |part| self.find_guarded_rows(part, guard));
+        let is_guarded =
+            |at: &usize| self.rows.get(*at).is_some_and(|row| self.is_guarded(row.form, self.text(row), guard));
+        let benign = map_read_parts(parts.collect(), |part| Vec::from_iter(part.filter(is_guarded)));
         cached.insert(Arc::new(BenignRows { generation, rows: benign.concat().into() })).clone()
-    }
-
-    /// The indexes in `part` whose rows the guard keeps out of the lists.
-    fn find_guarded_rows(&self, part: Range<usize>, guard: &Guard) -> Vec<usize> {
-        let is_guarded = |row: &BlockValueRow| self.is_guarded(row.form, self.text(row), guard);
-        part.filter(|at| self.rows.get(*at).is_some_and(is_guarded)).collect()
     }
 
     /// Whether the guard keeps a value of this table's object out of the lists.

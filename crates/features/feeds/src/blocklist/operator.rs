@@ -51,18 +51,17 @@ impl BlockLists {
     pub fn refresh_and_report_status(&self) -> Result<BlockListStatus, ServiceError> {
         let request = Arc::new(());
         let summarise = |view: &BlockListView| {
-            (self.summarise_sources_and_update_waiting(view, true), self.count_stale_values(view))
+            let sources = self.summarise_sources_and_update_waiting(view, true);
+
+            let guard = self.context.publisher.benign().get_or_rebuild_guard();
+            let mut grouper = self.create_internal_reader(Weak::new()).source_grouper();
+            let list =
+                MergedBlockList::new(view.parts.values(), &BlockListFilter::PLAIN, &guard, &mut grouper, self.now());
+            (sources, list.counts.get(Outcome::Stale))
         };
         let (sources, stale) = self.with_refreshed_own_view(Arc::downgrade(&request), summarise)?.unwrap_or_default();
         let withheld_by_pap = sources.iter().all(|source| source.values == 0) && self.are_newest_withheld_by_pap()?;
         Ok(BlockListStatus { in_use_since: self.decisions.read()?.in_use_since, withheld_by_pap, stale, sources })
-    }
-
-    fn count_stale_values(&self, view: &BlockListView) -> usize {
-        let guard = self.context.publisher.benign().get_or_rebuild_guard();
-        let mut grouper = self.create_internal_reader(Weak::new()).source_grouper();
-        let list = MergedBlockList::new(view.parts.values(), &BlockListFilter::PLAIN, &guard, &mut grouper, self.now());
-        list.counts.get(Outcome::Stale)
     }
 
     /// Returns the sources that had waiting values at the last check, which runs soon after each change. Does not block.
@@ -96,7 +95,9 @@ impl BlockLists {
 
         // Look at what is waiting before the decision changes it.
         let summary = self.with_refreshed_own_view(Arc::downgrade(&request), |view| {
-            summarise_source_with_waiting_versions(view, &hub.id)
+            let parts = Vec::from_iter(view.parts.values().filter(|part| part.origin == hub.id));
+            let waiting = parts.iter().filter(|part| matches!(part.listing_status, ListingStatus::Waiting(_)));
+            (summarise_source(&parts), Vec::from_iter(waiting.map(|part| (part.table.object.uuid, part.stored))))
         })?;
         let (before, waiting) = summary.unwrap_or_default();
         if action == GrowthAction::Reject && waiting.is_empty() {
@@ -111,7 +112,12 @@ impl BlockLists {
             self.summarise_sources_and_update_waiting(view, false)
         })?;
 
-        Ok((hub.domain.clone(), count_decided_values(action, &before)))
+        let decided = match action {
+            GrowthAction::Accept | GrowthAction::Reject => before.waiting,
+            GrowthAction::AcceptRejected => before.waiting + before.rejected,
+            GrowthAction::Limit(_) => 0,
+        };
+        Ok((hub.domain.clone(), decided))
     }
 
     /// Runs the background tasks. The lists are correct without them.
@@ -226,12 +232,7 @@ impl BlockLists {
         }
         sources.sort_by(|one, other| one.source.cmp(&other.source));
 
-        self.update_waiting_sources(&sources);
-        sources
-    }
-
-    /// Remembers which of `sources` have waiting values. Warns only once, when a source begins to wait.
-    fn update_waiting_sources(&self, sources: &[SourceStatus]) {
+        // Remember which sources have waiting values. Warn only once, when a source begins to wait.
         let mut waiting = self.waiting.lock();
         let now_waiting = sources.iter().filter(|status| status.waiting > 0).cloned().collect();
         let earlier = std::mem::replace(&mut *waiting, now_waiting);
@@ -242,21 +243,8 @@ impl BlockLists {
                 "new block list values are waiting for approval; run `cresset blocklist status`"
             );
         }
-    }
-}
 
-/// Returns the status of one source, and the UUID and storage time of its waiting objects.
-fn summarise_source_with_waiting_versions(view: &BlockListView, hub: &HubId) -> (SourceStatus, Vec<(ObjectUuid, u64)>) {
-    let parts: Vec<&BlockListObject> = view.parts.values().filter(|part| part.origin == *hub).collect();
-    (summarise_source(&parts), list_waiting_versions(&parts))
-}
-
-/// Counts the values that `action` accepts or rejects.
-fn count_decided_values(action: GrowthAction, before: &SourceStatus) -> usize {
-    match action {
-        GrowthAction::Accept | GrowthAction::Reject => before.waiting,
-        GrowthAction::AcceptRejected => before.waiting + before.rejected,
-        GrowthAction::Limit(_) => 0,
+        sources
     }
 }
 
@@ -271,12 +259,6 @@ fn find_sources_to_accept(view: &BlockListView, decisions: &GrowthDecisions, cut
         }
     }
     due
-}
-
-/// Returns the UUID and storage time of each object that awaits a decision.
-fn list_waiting_versions(parts: &[&BlockListObject]) -> Vec<(ObjectUuid, u64)> {
-    let waiting = parts.iter().filter(|part| matches!(part.listing_status, ListingStatus::Waiting(_)));
-    waiting.map(|part| (part.table.object.uuid, part.stored)).collect()
 }
 
 /// Records an operator's decision on a `hub` whose objects were kept off the block lists because it added too many

@@ -98,7 +98,17 @@ impl ServedBlockList {
         }
 
         // Alternate between ranges of the shared list and the organisation's own entries.
-        let segments = splice_replacements(&shared, replacements);
+        let mut segments = Vec::new();
+        let mut next = 0;
+        for ((rank, key), entries) in replacements {
+            let replaced = shared.find_entry_range(rank, key);
+            segments.push(Segment::Shared(next..replaced.start));
+            segments.extend(entries.into_iter().map(Segment::Own));
+            next = replaced.end;
+        }
+
+        segments.push(Segment::Shared(next..shared.len()));
+
         Self {
             len: segments.iter().map(Segment::len).sum(),
             truncated: 0,
@@ -191,24 +201,6 @@ impl ServedBlockList {
     }
 }
 
-/// Splices the replacements between the unchanged ranges of the shared list.
-fn splice_replacements(
-    shared: &MergedBlockList,
-    replacements: BTreeMap<(Rank, ValueKey<'_>), Vec<OwnEntry>>,
-) -> Vec<Segment> {
-    let mut segments = Vec::new();
-    let mut next = 0;
-    for ((rank, key), entries) in replacements {
-        let replaced = shared.find_entry_range(rank, key);
-        segments.push(Segment::Shared(next..replaced.start));
-        segments.extend(entries.into_iter().map(Segment::Own));
-        next = replaced.end;
-    }
-
-    segments.push(Segment::Shared(next..shared.len()));
-    segments
-}
-
 /// The values that an organisation's overlay touches, with their reports for everybody and for that organisation.
 fn collect_disputed_values<'a>(
     view: &'a BlockListView,
@@ -216,7 +208,7 @@ fn collect_disputed_values<'a>(
     filter: &BlockListFilter,
 ) -> BTreeMap<ValueKey<'a>, Reports<'a>> {
     let mut values = BTreeMap::new();
-    let Some(disputes) = view.overlays.disputes_of(organisation) else { return values };
+    let Some(disputes) = view.overlays.disputes.get(organisation) else { return values };
 
     for (object, rows) in disputes {
         for row_index in rows.keys() {

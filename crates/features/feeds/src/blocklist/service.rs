@@ -65,7 +65,7 @@ impl BlockLists {
         let rights = ViewCacheKey::from_reader(
             &self.context.access.reader(principal, output, Weak::new()).with_normalised_principal(),
         );
-        let queue = self.cache.get_or_create_view(&rights).queue.clone();
+        let queue = self.cache.views.get_with_by_ref(&rights, Arc::default).queue.clone();
         queue.lock_owned().await
     }
 
@@ -77,7 +77,7 @@ impl BlockLists {
         let mut reader = reader.clone();
         loop {
             let rights = ViewCacheKey::from_reader(&reader.with_normalised_principal());
-            let shared = self.cache.get_or_create_view(&rights);
+            let shared = self.cache.views.get_with_by_ref(&rights, Arc::default);
             let mut view = shared.view.lock();
             // After waiting for the lock, the reader could revert the view to an older policy. A newer one may need another view.
             reader = reader.with_current_policy();
@@ -100,42 +100,46 @@ impl BlockLists {
         let shared_reader = reader.with_normalised_principal();
         let client = &shared_reader.principal().client;
         let inputs = self.load_refresh_inputs(&shared_reader)?;
-        let guard = inputs.guard.clone();
+        let guard = &inputs.guard;
 
-        self.refresh_view_and_drop_outdated_lists(view, &inputs)?;
+        // Bring the view up to date. If that changes it, drop the cached lists that were built from it.
+        let previous_digest = view.digest;
+        view.refresh(&inputs)?;
+        if view.digest != previous_digest {
+            let outdated =
+                self.cache.lists.iter().filter(|(key, _)| key.view_digest == previous_digest && key.client == *client);
+            outdated.for_each(|(key, _)| self.cache.lists.invalidate(&*key));
+        }
 
         // A full view drops old objects. Refuse a request that reaches back to them, as its list would be
         // incomplete.
         let now = self.now();
-        check_view_is_complete_since(view, filter.earliest_time(now))?;
+        if filter.earliest_time(now) < view.complete_since {
+            let message = format!(
+                "The hub has more than {VALUES_MAX} values to block. Set `last` to a period that starts no earlier than {}.",
+                format_utc_time(view.complete_since)
+            );
+            return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+        }
 
         let key = ListKey { client: client.clone(), view_digest: view.digest, filter: filter.clone() };
         let mut grouper = shared_reader.source_grouper();
-        let merge = || MergedBlockList::new(view.parts.values(), filter, &guard, &mut grouper, now);
+        let merge = || MergedBlockList::new(view.parts.values(), filter, guard, &mut grouper, now);
         let shared_list = self.cache.get_or_build_list(key, now, merge);
 
         // Adjust it for the values that this organisation has reported as false positives.
-        let list = ServedBlockList::new(shared_list, view, &reader.principal().organisation, &guard, &mut grouper, now);
+        let list = ServedBlockList::new(shared_list, view, &reader.principal().organisation, guard, &mut grouper, now);
 
         // Remember since when this hub's block lists have been in use.
-        if list.len > 0 {
-            self.record_first_use(now)?;
+        // A read-only gateway process defers to the writer; a full disk is ignored.
+        if list.len > 0
+            && self.decisions.read()?.in_use_since.is_none()
+            && let Err(error) =
+                self.decisions.update(|decisions| decisions.in_use_since = decisions.in_use_since.or(Some(now)))
+        {
+            tracing::debug!(%error, "cannot record that block lists are in use");
         }
         Ok(list)
-    }
-
-    /// Brings `view` up to date with the store. If that changes it, drops the cached lists that were built from it.
-    fn refresh_view_and_drop_outdated_lists(
-        &self,
-        view: &mut BlockListView,
-        inputs: &ViewRefreshInputs<'_>,
-    ) -> Result<(), ServiceError> {
-        let previous_digest = view.digest;
-        view.refresh(inputs)?;
-        if view.digest != previous_digest {
-            self.cache.invalidate_lists_of_view(&inputs.reader.principal().client, previous_digest);
-        }
-        Ok(())
     }
 
     /// Whether PAP excludes a value that matches `filter` and that the reader may read.
@@ -181,17 +185,6 @@ impl BlockLists {
     pub(super) fn now(&self) -> u64 {
         self.context.hub.now().0
     }
-
-    /// Records when a block list was first served. A read-only gateway process defers to the writer; a full disk is ignored.
-    fn record_first_use(&self, now: u64) -> Result<(), ServiceError> {
-        if self.decisions.read()?.in_use_since.is_none()
-            && let Err(error) =
-                self.decisions.update(|decisions| decisions.in_use_since = decisions.in_use_since.or(Some(now)))
-        {
-            tracing::debug!(%error, "cannot record that block lists are in use");
-        }
-        Ok(())
-    }
 }
 
 /// Has the guard index its built-in values on another core, while the first request loads its objects. The guard would
@@ -201,19 +194,6 @@ pub(super) fn start_indexing_built_in_values() {
     STARTED.call_once(|| {
         drop(cresset_tasks::spawn_blocking(|| Guard::default().check(&Observable::read("host.example"))));
     });
-}
-
-/// Refuses a list that reaches back to objects which a full view has dropped, and would silently lack them.
-fn check_view_is_complete_since(view: &BlockListView, since: u64) -> Result<(), HttpError> {
-    if since >= view.complete_since {
-        return Ok(());
-    }
-
-    let message = format!(
-        "The hub has more than {VALUES_MAX} values to block. Set `last` to a period that starts no earlier than {}.",
-        format_utc_time(view.complete_since)
-    );
-    Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message))
 }
 
 /// Maximum number of cached views. The least recently used are evicted.
@@ -286,10 +266,6 @@ where
 }
 
 impl BlockListCache {
-    fn get_or_create_view(&self, rights: &ViewCacheKey) -> Arc<SharedView> {
-        self.views.get_with_by_ref(rights, Arc::default)
-    }
-
     /// The numbers of cached views and lists.
     #[cfg(test)]
     pub(super) fn count_views_and_lists(&self) -> (usize, usize) {
@@ -313,11 +289,6 @@ impl BlockListCache {
         self.lists.insert(key, list.clone());
         self.lists.run_pending_tasks();
         list
-    }
-
-    fn invalidate_lists_of_view(&self, client: &Client, view_digest: u64) {
-        let outdated = self.lists.iter().filter(|(key, _)| key.view_digest == view_digest && key.client == *client);
-        outdated.for_each(|(key, _)| self.lists.invalidate(&*key));
     }
 
     /// Frees idle and invalidated entries, which `moka` otherwise does only while it is used.

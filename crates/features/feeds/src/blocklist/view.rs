@@ -101,7 +101,13 @@ impl BlockListView {
 
         match changed {
             Some(mut changed) => self.stale.append(&mut changed),
-            None => self.start_reloading_all_objects(),
+            // Reload all objects.
+            None => {
+                self.stale.clear();
+                self.complete_since = 0;
+                self.unread_from = Some(ObjectUuid([0; 16]));
+                self.needs_recompute = true;
+            }
         }
 
         self.checkpoint = Some(checkpoint);
@@ -112,14 +118,6 @@ impl BlockListView {
     fn has_room_for_dropped_objects(&self, inputs: &ViewRefreshInputs<'_>, changed: &BTreeSet<ObjectUuid>) -> bool {
         let is_gone = |uuid: &ObjectUuid| !matches!(inputs.reader.current_handle(uuid), Ok(Some(_)));
         self.complete_since != 0 && changed.iter().any(is_gone)
-    }
-
-    /// Starts a pass over all objects, from the lowest UUID.
-    fn start_reloading_all_objects(&mut self) {
-        self.stale.clear();
-        self.complete_since = 0;
-        self.unread_from = Some(ObjectUuid([0; 16]));
-        self.needs_recompute = true;
     }
 
     /// Takes one step of a pass over all objects. Returns where the next begins.
@@ -165,8 +163,17 @@ impl BlockListView {
         let mut handles = handles.fuse();
         let mut is_changed = false;
 
-        // Work in batches. Taking one fails if the request has been cancelled.
-        while let Some(mut batch) = take_batch(&mut handles, inputs)? {
+        loop {
+            let mut batch = handles.by_ref().take(BATCH).collect::<Result<Vec<_>, _>>()?;
+
+            // A cancelled scan ends early, and must not be taken for a complete one.
+            if inputs.reader.is_cancelled() {
+                return Err(ServiceError::retryable_error("the request for a block list was cancelled"));
+            }
+            if batch.is_empty() {
+                break;
+            }
+
             // Load the objects that are recent enough for this view, and strike them off the outdated set.
             batch.retain(|handle| handle.stored.0 >= self.complete_since);
             inputs.tables.for_each_table(inputs.reader, batch, |handle, table| {
@@ -246,17 +253,6 @@ impl BlockListView {
     }
 }
 
-/// Takes the next handles from a scan. Returns `None` once the scan is complete.
-fn take_batch(
-    handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
-    inputs: &ViewRefreshInputs<'_>,
-) -> Result<Option<Vec<ObjectHandle>>, ServiceError> {
-    let batch = handles.take(BATCH).collect::<Result<Vec<_>, _>>()?;
-    // A cancelled scan ends early, and must not be taken for a complete one.
-    inputs.fail_if_cancelled()?;
-    Ok(if batch.is_empty() { None } else { Some(batch) })
-}
-
 fn memory_weight(part: &BlockListObject) -> usize {
     OBJECT_WEIGHT + part.table.rows.len()
 }
@@ -303,16 +299,12 @@ pub(super) type Disputes = BTreeMap<ObjectUuid, BTreeMap<usize, IndicatorReport>
 /// The overlays of all organisations that share a view.
 #[derive(Default)]
 pub(super) struct Overlays {
-    disputes: HashMap<ObjectUuid, Disputes>,
+    pub(super) disputes: HashMap<ObjectUuid, Disputes>,
     /// The organisations that have disputes in each object.
     disputing: HashMap<ObjectUuid, BTreeSet<ObjectUuid>>,
 }
 
 impl Overlays {
-    pub(super) fn disputes_of(&self, organisation: &ObjectUuid) -> Option<&Disputes> {
-        self.disputes.get(organisation)
-    }
-
     /// Replaces all organisations' disputes in an object.
     fn set_disputes(&mut self, object: &ObjectUuid, disputed: DisputedRows) {
         for organisation in self.disputing.remove(object).unwrap_or_default() {

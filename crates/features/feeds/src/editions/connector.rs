@@ -56,7 +56,10 @@ impl Connector for ListConnector {
             self.conditions.clear();
         }
         let url = self.config.parse_url().map_err(Problem::new)?;
-        let downloader = self.create_downloader(&url)?;
+        let header = self.config.parse_key_header().map_err(Problem::new)?;
+        let key_file = self.config.key_file.as_deref().map(|path| KeyFile { path, header });
+        let downloader = Downloader::new(&self.handle, &url, self.config.egress(), key_file)?;
+
         let download = downloader.download_list(&url, &self.conditions, LIST_BYTES_MAX).await?;
         if download.status == StatusCode::NOT_MODIFIED {
             return Ok(StepProgress::Idle);
@@ -81,8 +84,12 @@ impl Connector for ListConnector {
         self.handle.set_item_problem(None);
 
         // Make the next downloads conditional, until well before the edition's retention period (`retain_s`) ends.
-        self.store_conditional_request_headers(&download.headers);
-        self.conditions_expire = now + compute_conditional_download_period(retain_s);
+        for (validator, condition) in [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)] {
+            if let Some(value) = download.headers.get(validator) {
+                self.conditions.insert(condition, value.clone());
+            }
+        }
+        self.conditions_expire = now + (EDITION_RENEWAL_S / 2).min(retain_s.unwrap_or(u64::MAX) / 4);
         Ok(StepProgress::Idle)
     }
 }
@@ -98,12 +105,6 @@ impl ListConnector {
             conditions: HeaderMap::new(),
             conditions_expire: 0,
         }
-    }
-
-    fn create_downloader(&self, url: &Url) -> Result<Downloader, Problem> {
-        let header = self.config.parse_key_header().map_err(Problem::new)?;
-        let key_file = self.config.key_file.as_deref().map(|path| KeyFile { path, header });
-        Downloader::new(&self.handle, url, self.config.egress(), key_file)
     }
 
     /// Explains why an edition that the hub has accepted does not serve other hubs, if that is so.
@@ -133,21 +134,6 @@ impl ListConnector {
         }
         None
     }
-
-    /// Turns the `ETag` and `Last-Modified` of a response into conditions for the next request.
-    fn store_conditional_request_headers(&mut self, headers: &HeaderMap) {
-        for (validator, condition) in [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)] {
-            if let Some(value) = headers.get(validator) {
-                self.conditions.insert(condition, value.clone());
-            }
-        }
-    }
-}
-
-/// Returns for how many seconds downloads may be conditional: they stop well before the edition needs renewal or
-/// expires.
-fn compute_conditional_download_period(retain_s: Option<u64>) -> u64 {
-    (EDITION_RENEWAL_S / 2).min(retain_s.unwrap_or(u64::MAX) / 4)
 }
 
 /// The largest list that the importer reads.

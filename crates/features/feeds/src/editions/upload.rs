@@ -48,25 +48,6 @@ pub(crate) struct EditionParams {
     dry_run: Option<bool>,
 }
 
-impl EditionParams {
-    /// Builds the query that publishes the next edition of `feed`.
-    fn into_publish_query(self, feed: String) -> PublishQuery {
-        PublishQuery {
-            feed: Some(feed),
-            label: self.label,
-            pap: self.pap,
-            title: self.title,
-            columns: self.columns,
-            encoding: self.encoding,
-            retention: self.retention,
-            max_drop: self.max_drop,
-            confirm_edition: self.confirm_edition.unwrap_or_default(),
-            dry_run: self.dry_run.unwrap_or_default(),
-            ..PublishQuery::default()
-        }
-    }
-}
-
 /// What became of an edition.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct EditionReceipt {
@@ -118,7 +99,19 @@ pub(crate) async fn publish_edition(
 
     // The query string has the publishing options, such as the sharing label. The body is the list itself.
     let Query(params) = params.map_err(|error| HttpError::bad_request(error.body_text()))?;
-    let query = params.into_publish_query(name);
+    let query = PublishQuery {
+        feed: Some(name),
+        label: params.label,
+        pap: params.pap,
+        title: params.title,
+        columns: params.columns,
+        encoding: params.encoding,
+        retention: params.retention,
+        max_drop: params.max_drop,
+        confirm_edition: params.confirm_edition.unwrap_or_default(),
+        dry_run: params.dry_run.unwrap_or_default(),
+        ..PublishQuery::default()
+    };
 
     let list = read_body(body, LIST_BYTES_MAX).await?;
     if context.publisher.check_ready().is_err() {
@@ -153,7 +146,9 @@ async fn publish_uploaded_list(
 
     // Only a new edition goes into the access log.
     if !is_dry_run && !unchanged {
-        record_publication(&context, &caller, &object.uuid)?;
+        let uuid = ObjectUuid::parse_hyphenated(&object.uuid).map_err(|error| HttpError::internal(&error))?;
+        let reader = context.access.reader(caller.principal(), OUTPUT, Weak::new());
+        cresset_tasks::block_in_place(|| reader.write_access_log_entry(AccessAction::Published, &uuid))?;
     }
 
     // Sum up the outcome in one word for the client.
@@ -181,12 +176,4 @@ async fn publish_uploaded_list(
         reason,
         warnings: object.warnings,
     })
-}
-
-/// Records in the access log that the caller has published the object `uuid`.
-fn record_publication(context: &GatewayContext, caller: &Caller, uuid: &str) -> Result<(), HttpError> {
-    let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|error| HttpError::internal(&error))?;
-    let reader = context.access.reader(caller.principal(), OUTPUT, Weak::new());
-    cresset_tasks::block_in_place(|| reader.write_access_log_entry(AccessAction::Published, &uuid))?;
-    Ok(())
 }

@@ -58,20 +58,44 @@ pub(super) fn enqueue_digests_if_due(channel: &Channel) -> Result<bool, ServiceE
 fn build_and_enqueue_digests(channel: &Channel, now: u64) -> Result<bool, ServiceError> {
     let embargoed_before: BTreeMap<String, PendingEmbargo<String>> =
         channel.outbox.load_state(EMBARGOED)?.unwrap_or_default();
-    let mut round = DigestRound {
-        channel,
-        only_account: resolve_configured_account(channel)?,
-        digests: BTreeMap::new(),
-        pairs: 0,
-        embargoed: embargoed_before.clone(),
+    let only_account = match channel.config.account.as_deref() {
+        Some(id) => {
+            let unknown = || ServiceError::usage_error(format!("`account`: there is no account `{id}`"));
+            Some(channel.sources.concerns.find_account(id).ok_or_else(unknown)?.id)
+        }
+        None => None,
     };
+    let mut round =
+        DigestRound { channel, only_account, digests: BTreeMap::new(), pairs: 0, embargoed: embargoed_before.clone() };
 
     // Gather the news: objects whose embargo has ended, newly stored objects (the feed), and vulnerabilities newly
     // known to be exploited.
-    round.add_objects_with_ended_embargo(&embargoed_before, now)?;
-    let page = round.add_feed_changes()?;
+    for (id, embargo) in embargoed_before.iter().filter(|(_, embargo)| embargo.ends <= now) {
+        round.embargoed.remove(id);
+        let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { continue };
+        if let Some(live) = channel.sources.access.load_live_version(&uuid)? {
+            round.add_version_to_account_digests(&live.handle, embargo.told.clone())?;
+        }
+    }
+
+    let mut page = FeedPage::read(channel, POSITION)?;
+    for number in 1.. {
+        for handle in &page.stored {
+            round.add_version_to_account_digests(handle, BTreeSet::new())?;
+        }
+        if number == PAGES_MAX || round.pairs >= PAIRS_MAX || !page.advance_to_next_page()? {
+            break;
+        }
+    }
+
     let exploited_position = round.add_exploited_vulnerabilities()?;
-    let items = round.to_outbox_items(now);
+
+    let mut items = Vec::new();
+    for (account, objects) in &round.digests {
+        for part in Vec::from_iter(objects.iter().cloned()).chunks(OBJECTS_PER_DIGEST) {
+            items.push(OutboxItem::Digest { account: account.to_string(), objects: part.to_vec(), since: now });
+        }
+    }
 
     // The next interval starts only when the feed is exhausted, so a round that hit its limits continues at once.
     let mut state = Vec::from_iter(exploited_position);
@@ -86,45 +110,7 @@ fn build_and_enqueue_digests(channel: &Channel, now: u64) -> Result<bool, Servic
     page.enqueue_and_advance(items, state)
 }
 
-/// Returns the one constituent that the channel serves, or `None` if it serves all.
-fn resolve_configured_account(channel: &Channel) -> Result<Option<AccountId>, ServiceError> {
-    let Some(id) = channel.config.account.as_deref() else { return Ok(None) };
-    match channel.sources.concerns.find_account(id) {
-        Some(account) => Ok(Some(account.id)),
-        None => Err(ServiceError::usage_error(format!("`account`: there is no account `{id}`"))),
-    }
-}
-
-impl<'a> DigestRound<'a> {
-    fn add_objects_with_ended_embargo(
-        &mut self,
-        embargoes: &BTreeMap<String, PendingEmbargo<String>>,
-        now: u64,
-    ) -> Result<(), ServiceError> {
-        for (id, embargo) in embargoes.iter().filter(|(_, embargo)| embargo.ends <= now) {
-            self.embargoed.remove(id);
-            let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { continue };
-            if let Some(live) = self.channel.sources.access.load_live_version(&uuid)? {
-                self.add_version_to_account_digests(&live.handle, embargo.told.clone())?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds newly stored versions up to the limits of a round. Returns the last page read, which is not yet committed.
-    fn add_feed_changes(&mut self) -> Result<FeedPage<'a>, ServiceError> {
-        let mut page = FeedPage::read(self.channel, POSITION)?;
-        for number in 1.. {
-            for handle in &page.stored {
-                self.add_version_to_account_digests(handle, BTreeSet::new())?;
-            }
-            if number == PAGES_MAX || self.pairs >= PAIRS_MAX || !page.advance_to_next_page()? {
-                break;
-            }
-        }
-        Ok(page)
-    }
-
+impl DigestRound<'_> {
     /// Adds the CVEs that were newly listed as exploited. Returns the position to store, if it has moved.
     fn add_exploited_vulnerabilities(&mut self) -> Result<Option<StateRow>, ServiceError> {
         let position = self.channel.outbox.load_state::<u64>(EXPLOITED)?;
@@ -139,16 +125,6 @@ impl<'a> DigestRound<'a> {
             return Ok(None);
         }
         Ok(Some(encode_state_row(EXPLOITED, &news.position)))
-    }
-
-    fn to_outbox_items(&self, now: u64) -> Vec<OutboxItem> {
-        let mut items = Vec::new();
-        for (account, objects) in &self.digests {
-            for part in Vec::from_iter(objects.iter().cloned()).chunks(OBJECTS_PER_DIGEST) {
-                items.push(OutboxItem::Digest { account: account.to_string(), objects: part.to_vec(), since: now });
-            }
-        }
-        items
     }
 
     fn has_delivery_address(&self, id: &AccountId) -> bool {

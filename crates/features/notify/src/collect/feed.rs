@@ -115,8 +115,13 @@ pub(super) fn enqueue_arrival_notices(channel: &Channel) -> Result<bool, Service
     let of_type = |media_type| page.stored.iter().filter(move |handle| handle.media_type() == Some(media_type));
     let (mut items, state) =
         if wants_alerts { collect_alerts(channel, of_type(ALERT_MEDIA_TYPE))? } else { (vec![], vec![]) };
-    if config.is_subscribed_to(NotificationTopic::Requests) {
-        items.extend(collect_messages(channel, &of_type(MESSAGE_MEDIA_TYPE).collect::<Vec<_>>())?);
+    if config.is_subscribed_to(NotificationTopic::Requests)
+        && let Some(since) = of_type(MESSAGE_MEDIA_TYPE).map(|handle| handle.stored.0).min()
+    {
+        let ids = BTreeSet::from_iter(of_type(MESSAGE_MEDIA_TYPE).map(|handle| handle.object.uuid.hyphenated()));
+        let mut entries = channel.sources.list_messages_since(since)?;
+        entries.retain(|entry| !entry.own && ids.contains(&entry.id));
+        items.extend(entries.into_iter().rev().map(|entry| OutboxItem::Message { id: entry.id, stored: entry.stored }));
     }
     page.enqueue_and_advance(items, state)
 }
@@ -138,7 +143,13 @@ fn collect_alerts<'a>(
     let mut items = Vec::new();
     let mut state = Vec::new();
     let mut hidden = BTreeMap::new();
-    for (id, since) in list_alerts_to_check(&hidden_before, stored, now) {
+
+    // Check each id once: first the recently hidden alerts, then the new ones.
+    let retries = hidden_before.clone().into_iter().filter(|(_, since)| now.saturating_sub(*since) < HIDDEN_AGE_MAX_S);
+    let arrivals = stored.map(|handle| (handle.object.uuid.hyphenated(), now));
+    let mut seen = BTreeSet::new();
+
+    for (id, since) in retries.chain(arrivals).filter(|(id, _)| seen.insert(id.clone())) {
         // An alert that cannot be read now is remembered for a retry.
         let Some(entry) = channel.sources.load_alert(&id)? else {
             if hidden.len() < HIDDEN_MAX {
@@ -149,7 +160,12 @@ fn collect_alerts<'a>(
 
         // Queue a notice, and record the version so that it is not reported twice.
         let reported_key = format!("reported/{id}");
-        if must_report_alert_version(channel, &reported_key, &entry)? {
+        let must_report = match channel.outbox.load_state::<u64>(&reported_key)? {
+            // Once an alert was reported, all its updates are, even at a lower severity.
+            Some(version) => version != entry.version,
+            None => channel_accepts_alert(&channel.config, &entry),
+        };
+        if must_report {
             state.push(encode_state_row(reported_key, &entry.version));
             items.push(OutboxItem::Alert { id, version: entry.version });
         }
@@ -162,41 +178,12 @@ fn collect_alerts<'a>(
     Ok((items, state))
 }
 
-/// Lists the id and arrival time of each recently `hidden` alert, then of each newly `stored` one. No id is repeated.
-fn list_alerts_to_check<'a>(
-    hidden: &BTreeMap<String, u64>,
-    stored: impl Iterator<Item = &'a ObjectHandle>,
-    now: u64,
-) -> Vec<(String, u64)> {
-    let retries = hidden.clone().into_iter().filter(|(_, since)| now.saturating_sub(*since) < HIDDEN_AGE_MAX_S);
-    let arrivals = stored.map(|handle| (handle.object.uuid.hyphenated(), now));
-
-    let mut seen = BTreeSet::new();
-    retries.chain(arrivals).filter(|(id, _)| seen.insert(id.clone())).collect()
-}
-
-/// Whether this version must be reported. Once an alert was reported, all its updates are, even at a lower severity.
-fn must_report_alert_version(channel: &Channel, reported_key: &str, entry: &AlertEntry) -> Result<bool, ServiceError> {
-    Ok(match channel.outbox.load_state::<u64>(reported_key)? {
-        Some(version) => version != entry.version,
-        None => channel_accepts_alert(&channel.config, entry),
-    })
-}
-
 fn channel_accepts_alert(config: &ChannelConfig, entry: &AlertEntry) -> bool {
     match config.sends_early_warnings() {
         true => entry.own && entry.early_warning,
         // A TLP:RED alert passes the filter, because its severity and sectors are not readable here.
         false => entry.alert.as_ref().is_none_or(|alert| config.matches_alert(alert)),
     }
-}
-
-fn collect_messages(channel: &Channel, stored: &[&ObjectHandle]) -> Result<Vec<OutboxItem>, ServiceError> {
-    let Some(since) = stored.iter().map(|handle| handle.stored.0).min() else { return Ok(Vec::new()) };
-    let ids: BTreeSet<String> = stored.iter().map(|handle| handle.object.uuid.hyphenated()).collect();
-    let mut entries = channel.sources.list_messages_since(since)?;
-    entries.retain(|entry| !entry.own && ids.contains(&entry.id));
-    Ok(entries.into_iter().rev().map(|entry| OutboxItem::Message { id: entry.id, stored: entry.stored }).collect())
 }
 
 const WATCH_POSITION: &str = "position/watch";
@@ -230,7 +217,18 @@ pub(super) fn enqueue_watch_notices(channel: &Channel) -> Result<bool, ServiceEr
     let embargoed_before: BTreeMap<String, PendingEmbargo<usize>> =
         channel.outbox.load_state(EMBARGOED)?.unwrap_or_default();
     let mut embargoed = embargoed_before.clone();
-    let objects = find_matches_and_track_embargoes(sources, &page.stored, &mut embargoed)?;
+    let mut handles = select_possible_watch_list_matches(sources, &page.stored)?;
+    let reader = sources.reader_without_red();
+    handles.extend(resolve_or_drop_ended_embargoes(&reader, &mut embargoed, sources.hub.now().0)?);
+
+    let mut objects = Vec::new();
+    for handle in &handles {
+        let id = handle.object.uuid.hyphenated();
+        if detect_or_defer_watched_value(sources, &reader, handle, &mut embargoed)? && !objects.contains(&id) {
+            objects.push(id);
+        }
+    }
+    drop(reader);
 
     // Store the notices together with the new feed position and the pending embargoes.
     let items = objects.chunks(OBJECTS_PER_NOTICE).map(|chunk| OutboxItem::Watched { objects: chunk.to_vec() });
@@ -239,26 +237,6 @@ pub(super) fn enqueue_watch_notices(channel: &Channel) -> Result<bool, ServiceEr
         state.push(encode_state_row(EMBARGOED, &embargoed));
     }
     page.enqueue_and_advance(items.collect(), state)
-}
-
-/// Lists, each once, the objects that add a watched value: among `stored`, and among those whose embargo has ended.
-fn find_matches_and_track_embargoes(
-    sources: &ChannelSources,
-    stored: &[ObjectHandle],
-    embargoed: &mut BTreeMap<String, PendingEmbargo<usize>>,
-) -> Result<Vec<String>, ServiceError> {
-    let mut handles = select_possible_watch_list_matches(sources, stored)?;
-    let reader = sources.reader_without_red();
-    handles.extend(resolve_or_drop_ended_embargoes(&reader, embargoed, sources.hub.now().0)?);
-
-    let mut objects = Vec::new();
-    for handle in &handles {
-        let id = handle.object.uuid.hyphenated();
-        if detect_or_defer_watched_value(sources, &reader, handle, embargoed)? && !objects.contains(&id) {
-            objects.push(id);
-        }
-    }
-    Ok(objects)
 }
 
 /// Looks up the objects whose embargo has ended, which the feed does not report. Forgets those that are gone.

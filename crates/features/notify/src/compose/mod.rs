@@ -2,9 +2,7 @@
 
 mod digest;
 
-use cresset_alerts::{
-    Alert, AlertEntry, AlertRecipientStatus, DutyContact, Escalation, HubName, MessageEntry, MessageKind,
-};
+use cresset_alerts::{Alert, AlertEntry, DutyContact, Escalation, HubName, MessageEntry, MessageKind};
 use cresset_gateway::work::{WorkItem, WorkSource};
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
@@ -69,7 +67,9 @@ pub(crate) fn compose_notice(
 
         // States that need an operator, such as waiting reviews. Report only those that still hold.
         OutboxItem::Conditions { topic, keys } => {
-            let texts = describe_unresolved_conditions(sources, *topic, keys)?;
+            let mut conditions = sources.conditions.list_conditions(*topic)?;
+            conditions.retain(|condition| keys.contains(&condition.key));
+            let texts = Vec::from_iter(conditions.iter().map(|condition| escape_untrusted(&condition.text)));
             if texts.is_empty() {
                 return Ok(None);
             }
@@ -77,21 +77,6 @@ pub(crate) fn compose_notice(
             Ok(Some(compose_conditions_notice(config, &hub, *topic, &texts)))
         }
     }
-}
-
-/// Describes the queued conditions that still hold.
-fn describe_unresolved_conditions(
-    sources: &ChannelSources,
-    topic: NotificationTopic,
-    keys: &[String],
-) -> Result<Vec<String>, ServiceError> {
-    let mut texts = Vec::new();
-    for condition in sources.conditions.list_conditions(topic)? {
-        if keys.contains(&condition.key) {
-            texts.push(escape_untrusted(&condition.text));
-        }
-    }
-    Ok(texts)
 }
 
 /// Composes the notice for another hub's request, answer or report. Its text is left out above the channel's TLP
@@ -163,7 +148,15 @@ const CONTACTS_TLP: Tlp = Tlp::Amber;
 /// Composes the notice for an alert or early warning, its update or its all-clear.
 fn compose_alert_notice(config: &ChannelConfig, hub: &str, entry: &AlertEntry) -> Notice {
     let topic = if config.sends_early_warnings() { NotificationTopic::EarlyWarning } else { NotificationTopic::Alerts };
-    let kind = describe_alert_kind(entry);
+    let kind = if entry.cleared {
+        "All-clear"
+    } else if entry.version > 1 {
+        "Update"
+    } else if entry.early_warning {
+        "Early warning"
+    } else {
+        "Alert"
+    };
 
     // Above the channel's TLP ceiling, the notice only says that something has arrived.
     let mut notice = new_alert_notice(hub, topic, entry, kind);
@@ -187,18 +180,6 @@ fn compose_alert_notice(config: &ChannelConfig, hub: &str, entry: &AlertEntry) -
         notice.add_paragraph(format!("Read it in the console, or with: cresset alert show {id}{ack}"));
     }
     notice
-}
-
-fn describe_alert_kind(entry: &AlertEntry) -> &'static str {
-    if entry.cleared {
-        "All-clear"
-    } else if entry.version > 1 {
-        "Update"
-    } else if entry.early_warning {
-        "Early warning"
-    } else {
-        "Alert"
-    }
 }
 
 /// Composes the notice for an alert that was not acknowledged in time, with whom to call.
@@ -233,26 +214,19 @@ fn add_overdue_details(notice: &mut Notice, config: &ChannelConfig, escalation: 
     notice.add_field("From", country_or_placeholder(&entry.from));
     notice.add_field("Due", &entry.acknowledge_by.map(format_utc_time).unwrap_or_default());
     notice.add_paragraph("No acknowledgement from:");
-    let lines: Vec<_> =
-        missing.iter().map(|receipt| format_hub_awaiting_acknowledgement(config, entry, receipt)).collect();
+    let mut lines = Vec::new();
+    for receipt in missing {
+        let state = if receipt.received.is_some() || !entry.own { "" } else { ", no receipt yet" };
+        let mut line = format!("{} {}{state}", receipt.hub.country, receipt.hub.domain);
+        if shows_contacts {
+            line.extend(receipt.contacts.iter().map(|person| format!("\n    {}", format_contact(person))));
+        }
+        lines.push(line);
+    }
     notice.add_list(&lines);
 
     let hubs: Vec<_> = missing.iter().map(|receipt| &receipt.hub).collect();
     notice.content = json!({ "from": entry.from, "alert": alert, "missing": hubs });
-}
-
-/// Names a hub that has not acknowledged, with its duty contacts if the channel may carry them.
-fn format_hub_awaiting_acknowledgement(
-    config: &ChannelConfig,
-    entry: &AlertEntry,
-    receipt: &AlertRecipientStatus,
-) -> String {
-    let state = if receipt.received.is_some() || !entry.own { "" } else { ", no receipt yet" };
-    let mut contacts = String::new();
-    if CONTACTS_TLP <= config.ceiling {
-        contacts.extend(receipt.contacts.iter().map(|person| format!("\n    {}", format_contact(person))));
-    }
-    format!("{} {}{state}{contacts}", receipt.hub.country, receipt.hub.domain)
 }
 
 /// Returns a placeholder if policy hides the sender.
@@ -320,7 +294,28 @@ fn compose_watch_notice(
     for id in ids {
         objects.extend(describe_watch_list_match(sources, &reader, id, config.ceiling)?);
     }
-    Ok(build_notice(config, sources, objects))
+
+    // The notice gets the strictest label of what it carries or, if it carries nothing, of what it withholds.
+    let labels = objects.iter().map(|object| object.tlp);
+    let carried_tlp = labels.clone().filter(|tlp| *tlp <= config.ceiling).max();
+    let Some(content_tlp) = carried_tlp.or(labels.max()) else { return Ok(None) };
+    // The watch list is not public, even if the object is.
+    let notice_tlp = content_tlp.max(Tlp::Green.min(config.ceiling));
+
+    let heading = match objects.len() {
+        1 => "A watched value was reported".to_owned(),
+        count => format!("Watched values were reported in {count} objects"),
+    };
+    let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Watch, notice_tlp, heading);
+    notice.is_exercise = objects.iter().all(|object| object.is_exercise);
+    notice.is_withheld = carried_tlp.is_none();
+    notice.add_list(&Vec::from_iter(objects.iter().map(|object| object.line.clone())));
+    notice.add_paragraph("Read it in the console, or with: cresset show UUID");
+    if !notice.is_withheld {
+        let content = Vec::from_iter(objects.into_iter().filter_map(|object| object.content));
+        notice.content = json!({ "objects": content });
+    }
+    Ok(Some(notice))
 }
 
 /// Describes an object that contains values from the channel's watch list. Returns `None` if it no longer does.
@@ -355,29 +350,4 @@ fn describe_watch_list_match(
     let line = format!("{object_line}: {}\n    matches {}", sanitise_text(title), sanitise_text(&values.join(", ")));
     let content = json!({ "id": id, "tlp": tlp.label(), "exercise": is_exercise, "title": title, "watched": values });
     Ok(Some(WatchedObject { tlp, is_exercise, line, content: Some(content) }))
-}
-
-/// Builds the notice that lists `objects`, unless there are none.
-fn build_notice(config: &ChannelConfig, sources: &ChannelSources, objects: Vec<WatchedObject>) -> Option<Notice> {
-    // The notice gets the strictest label of what it carries or, if it carries nothing, of what it withholds.
-    let labels = objects.iter().map(|object| object.tlp);
-    let carried_tlp = labels.clone().filter(|tlp| *tlp <= config.ceiling).max();
-    let content_tlp = carried_tlp.or(labels.max())?;
-    // The watch list is not public, even if the object is.
-    let notice_tlp = content_tlp.max(Tlp::Green.min(config.ceiling));
-
-    let heading = match objects.len() {
-        1 => "A watched value was reported".to_owned(),
-        count => format!("Watched values were reported in {count} objects"),
-    };
-    let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Watch, notice_tlp, heading);
-    notice.is_exercise = objects.iter().all(|object| object.is_exercise);
-    notice.is_withheld = carried_tlp.is_none();
-    notice.add_list(&Vec::from_iter(objects.iter().map(|object| object.line.clone())));
-    notice.add_paragraph("Read it in the console, or with: cresset show UUID");
-    if !notice.is_withheld {
-        let content = Vec::from_iter(objects.into_iter().filter_map(|object| object.content));
-        notice.content = json!({ "objects": content });
-    }
-    Some(notice)
 }

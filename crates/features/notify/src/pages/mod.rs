@@ -277,7 +277,7 @@ struct RecipientRow {
 }
 
 async fn show_recipients(
-    State(notifier): State<Arc<Notifier>>,
+    State(notifier): Service,
     viewer: Viewer,
     Path(id): Path<String>,
     query: FormFields,
@@ -297,6 +297,14 @@ async fn show_recipients(
 
     let pager = Pager::new(&query, recipients.len(), ACCOUNTS_PER_PAGE, false);
     let shown = pager.range();
+    let rows =
+        recipients.iter().take(shown.end).skip(shown.start).map(|Recipient { warned, reach, .. }| RecipientRow {
+            account: warned.account.id.to_string(),
+            organisation: warned.account.organisation.name.clone(),
+            name: warned.account.name.clone(),
+            cause: warned.describe_cause(),
+            status: reach.describe(),
+        });
     render(&PassOnPage {
         page: viewer.new_page(ALERTS, "Pass on to constituents"),
         id: id.hyphenated(),
@@ -306,12 +314,12 @@ async fn show_recipients(
         queued: recipients.iter().filter(|recipient| recipient.reach == Reach::Queued).count(),
         has_channel,
         failures,
-        rows: recipients.iter().take(shown.end).skip(shown.start).map(RecipientRow::new).collect(),
+        rows: rows.collect(),
         pager,
     })
 }
 
-async fn pass_on(State(notifier): State<Arc<Notifier>>, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
+async fn pass_on(State(notifier): Service, viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
     viewer.require_operator()?;
     if !viewer.account.handles_alerts() {
         return Err(PageError::forbidden("Your account does not have the alert role."));
@@ -332,16 +340,4 @@ async fn pass_on(State(notifier): State<Arc<Notifier>>, viewer: Viewer, Path(id)
 
 fn not_open_error() -> PageError {
     PageError::not_found().with_hint("Only an open alert that is not TLP:RED can be passed on.")
-}
-
-impl RecipientRow {
-    fn new(Recipient { warned, reach, .. }: &Recipient) -> Self {
-        Self {
-            account: warned.account.id.to_string(),
-            organisation: warned.account.organisation.name.clone(),
-            name: warned.account.name.clone(),
-            cause: warned.describe_cause(),
-            status: reach.describe(),
-        }
-    }
 }

@@ -1,7 +1,6 @@
 //! Plain-text mail by SMTP, with a password or a token from the client credentials grant (RFC 6749 section 4.4).
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -49,30 +48,17 @@ enum Login {
 /// The mechanisms to try, with their secret.
 type SaslLogin = (&'static [Mechanism], Credentials);
 
-impl Login {
-    fn from_config(config: &ChannelConfig) -> Result<Option<Self>, ConfigError> {
-        let (Some(user), Some(file)) = (config.user.clone(), &config.key_file) else { return Ok(None) };
-        let secret = read_secret(file).map_err(|error| config.setting_error("key_file", error))?;
-        Ok(Some(match &config.token_url {
-            Some(url) => Self::Token(user, Box::new(TokenSource::with_config(config, url, &secret)?)),
-            None => Self::Password(Credentials::new(user, secret.to_string())),
-        }))
-    }
-
-    async fn obtain_sasl_credentials(&self) -> Result<SaslLogin, DeliveryError> {
-        const TOKEN_MECHANISMS: &[Mechanism] = &[Mechanism::Xoauth2];
-        Ok(match self {
-            Self::Password(credentials) => (DEFAULT_MECHANISMS, credentials.clone()),
-            Self::Token(user, source) => {
-                (TOKEN_MECHANISMS, Credentials::new(user.clone(), source.get_or_fetch_token().await?))
-            }
-        })
-    }
-}
-
 impl Mailer {
     pub(super) fn open(config: &ChannelConfig, route: MailRoute) -> Result<Self, ConfigError> {
-        let login = Login::from_config(config)?;
+        let mut login = None;
+        if let (Some(user), Some(file)) = (config.user.clone(), &config.key_file) {
+            let secret = read_secret(file).map_err(|error| config.setting_error("key_file", error))?;
+            login = Some(match &config.token_url {
+                Some(url) => Login::Token(user, Box::new(TokenSource::with_config(config, url, &secret)?)),
+                None => Login::Password(Credentials::new(user, secret.to_string())),
+            });
+        }
+
         let egress = config.egress();
         let tls =
             (route.security != SmtpSecurity::None).then(|| build_tls_parameters(&egress, &route.host)).transpose();
@@ -114,7 +100,11 @@ impl Mailer {
 
         // Get the credentials first: for OAuth, that may mean fetching a token.
         let login = match &self.login {
-            Some(login) => Some(login.obtain_sasl_credentials().await?),
+            Some(Login::Password(credentials)) => Some((DEFAULT_MECHANISMS, credentials.clone())),
+            Some(Login::Token(user, source)) => Some((
+                [Mechanism::Xoauth2].as_slice(),
+                Credentials::new(user.clone(), source.get_or_fetch_token().await?),
+            )),
             None => None,
         };
 
@@ -160,7 +150,19 @@ impl Mailer {
         addresses: &[SocketAddr],
         login: Option<SaslLogin>,
     ) -> Result<SmtpConnection, DeliveryError> {
-        let mut connection = self.connect_unverified(addresses)?;
+        let Self { route, tls, .. } = self;
+        // TLS starts with the first byte (implicit), after a plain greeting (STARTTLS), or not at all.
+        let hello = ClientId::Domain(route.from.email.domain().to_owned());
+        let implicit_tls = if route.security == SmtpSecurity::Tls { tls.as_ref() } else { None };
+
+        // The final `None` lets the system choose the local address.
+        let mut connection = SmtpConnection::connect(addresses, Some(REPLY_TIMEOUT), &hello, implicit_tls, None)
+            .map_err(|error| self.build_smtp_setup_error("connecting to", &error))?;
+        if route.security == SmtpSecurity::Starttls
+            && let Some(tls) = tls
+        {
+            connection.starttls(tls, &hello).map_err(|error| self.build_smtp_setup_error("STARTTLS with", &error))?;
+        }
 
         // The handshake accepts any certificate, so the server is authenticated here, before a password is sent.
         if self.tls.is_some() {
@@ -173,24 +175,6 @@ impl Mailer {
             connection
                 .auth(mechanisms, &credentials)
                 .map_err(|error| self.build_smtp_setup_error("signing in at", &error))?;
-        }
-        Ok(connection)
-    }
-
-    /// Connects without checking the server's certificate. Depending on the configuration, TLS starts with the first
-    /// byte (implicit), after a plain greeting (STARTTLS), or not at all.
-    fn connect_unverified(&self, addresses: &[SocketAddr]) -> Result<SmtpConnection, DeliveryError> {
-        let Self { route, tls, .. } = self;
-        let hello = ClientId::Domain(route.from.email.domain().to_owned());
-        let implicit_tls = if route.security == SmtpSecurity::Tls { tls.as_ref() } else { None };
-
-        // The final `None` lets the system choose the local address.
-        let mut connection = SmtpConnection::connect(addresses, Some(REPLY_TIMEOUT), &hello, implicit_tls, None)
-            .map_err(|error| self.build_smtp_setup_error("connecting to", &error))?;
-        if route.security == SmtpSecurity::Starttls
-            && let Some(tls) = tls
-        {
-            connection.starttls(tls, &hello).map_err(|error| self.build_smtp_setup_error("STARTTLS with", &error))?;
         }
         Ok(connection)
     }
@@ -230,14 +214,13 @@ fn build_tls_parameters(egress: &EgressSettings, host: &str) -> Result<TlsParame
         .dangerous_accept_invalid_hostnames(true);
     if let (Some(certificate), Some(key)) = (&egress.certificate, &egress.key) {
         let unusable = || OutboundError::Identity(certificate.clone(), key.clone());
-        builder = builder.identify_with(load_client_identity(certificate, key).ok_or_else(unusable)?);
+        // Despite its name, lettre 0.11's `from_pem` takes the first argument as one certificate in DER, so no
+        // intermediates are sent.
+        let load =
+            || Identity::from_pem(&CertificateDer::from_pem_file(certificate).ok()?, &std::fs::read(key).ok()?).ok();
+        builder = builder.identify_with(load().ok_or_else(unusable)?);
     }
     builder.build_rustls().map_err(|error| OutboundError::Connection(format_smtp_error(&error)))
-}
-
-/// Despite its name, lettre 0.11's `from_pem` takes the first argument as one certificate in DER, so no intermediates are sent.
-fn load_client_identity(certificate: &Path, key: &Path) -> Option<Identity> {
-    Identity::from_pem(&CertificateDer::from_pem_file(certificate).ok()?, &std::fs::read(key).ok()?).ok()
 }
 
 /// Formats the underlying cause without lettre's error category.

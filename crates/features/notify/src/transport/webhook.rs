@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{Method, StatusCode};
 use cresset_gateway::connector::parse_retry_after;
 use cresset_gateway::outbound::{OutboundClient, OutboundError, read_secret};
 use data_encoding::{BASE64, BASE64_NOPAD};
@@ -78,25 +78,21 @@ impl Webhook {
             return Err(Unavailable("the webhook redirects; put its real address in `url`".to_owned()));
         }
 
-        check_response_status(response.status, &response.headers)
-    }
-}
-
-/// Tells from a webhook's status whether it accepted the notice, rejected only this one, or is unavailable.
-fn check_response_status(status: StatusCode, headers: &HeaderMap) -> Result<(), DeliveryError> {
-    match status {
-        status if status.is_success() => Ok(()),
-        // A web application firewall may block individual messages, such as one that quotes an exploit.
-        StatusCode::BAD_REQUEST
-        | StatusCode::FORBIDDEN
-        | StatusCode::PAYLOAD_TOO_LARGE
-        | StatusCode::UNPROCESSABLE_ENTITY => Err(Rejected(format!("the webhook rejects a message with {status}"))),
-        _ => {
-            let reason = format!("the webhook responds with {status}");
-            Err(match parse_retry_after(headers) {
-                Some(pause) => Throttled(reason, pause),
-                None => Unavailable(reason),
-            })
+        let status = response.status;
+        match status {
+            status if status.is_success() => Ok(()),
+            // A web application firewall may block individual messages, such as one that quotes an exploit.
+            StatusCode::BAD_REQUEST
+            | StatusCode::FORBIDDEN
+            | StatusCode::PAYLOAD_TOO_LARGE
+            | StatusCode::UNPROCESSABLE_ENTITY => Err(Rejected(format!("the webhook rejects a message with {status}"))),
+            _ => {
+                let reason = format!("the webhook responds with {status}");
+                Err(match parse_retry_after(&response.headers) {
+                    Some(pause) => Throttled(reason, pause),
+                    None => Unavailable(reason),
+                })
+            }
         }
     }
 }
@@ -149,7 +145,18 @@ const CARD_LINES_MAX: usize = 80;
 /// Builds a Teams message with the notice as an Adaptive Card. Uses text runs only, because a `TextBlock` would
 /// render Markdown.
 fn build_teams_message(notice: &Notice) -> Value {
-    let blocks = build_text_blocks(notice);
+    let headline = json!({ "type": "TextRun", "text": neutralise_markup(&notice.headline()), "weight": "Bolder" });
+    let mut blocks = vec![json!({ "type": "RichTextBlock", "inlines": [headline] })];
+
+    let body = neutralise_markup(&notice.render_truncated_body(CARD_CHARS_MAX, CARD_LINES_MAX));
+    for paragraph in body.split("\n\n") {
+        // Each line gets its own block, because clients differ in how they show a line break within a run.
+        for (number, line) in paragraph.lines().enumerate() {
+            let spacing = if number == 0 { "Default" } else { "None" };
+            let run = json!({ "type": "TextRun", "text": line });
+            blocks.push(json!({ "type": "RichTextBlock", "spacing": spacing, "inlines": [run] }));
+        }
+    }
 
     json!({
         "type": "message",
@@ -165,23 +172,6 @@ fn build_teams_message(notice: &Notice) -> Value {
             },
         }],
     })
-}
-
-/// Builds the body of the card: a bold headline, and a block for each line of text.
-fn build_text_blocks(notice: &Notice) -> Vec<Value> {
-    let headline = json!({ "type": "TextRun", "text": neutralise_markup(&notice.headline()), "weight": "Bolder" });
-    let mut blocks = vec![json!({ "type": "RichTextBlock", "inlines": [headline] })];
-
-    let body = neutralise_markup(&notice.render_truncated_body(CARD_CHARS_MAX, CARD_LINES_MAX));
-    for paragraph in body.split("\n\n") {
-        // Each line gets its own block, because clients differ in how they show a line break within a run.
-        for (number, line) in paragraph.lines().enumerate() {
-            let spacing = if number == 0 { "Default" } else { "None" };
-            let run = json!({ "type": "TextRun", "text": line });
-            blocks.push(json!({ "type": "RichTextBlock", "spacing": spacing, "inlines": [run] }));
-        }
-    }
-    blocks
 }
 
 /// Breaks up mentions (`<at>`), date functions (`{{DATE()}}`), and links in case a client renders Markdown after all.

@@ -192,21 +192,7 @@ fn render_envelope(page: CollectionPage) -> Response {
 /// Renders a page with its JSON `items` under `key`, and headers that say when its first and last object were
 /// added.
 fn render_page(page: &CollectionPage, key: &str, items: impl Iterator<Item = impl AsRef<str>>) -> Response {
-    let mut response = raw_json_response(StatusCode::OK, render_page_json(page, key, items));
-
-    // An empty page reports the time at which the next one starts.
-    let first = page.objects().next().map(|object| object.added).or(page.next);
-    for (name, added) in [(ADDED_FIRST, first), (ADDED_LAST, page.last_added())] {
-        let Some(added) = added else { continue };
-        if let Ok(value) = HeaderValue::try_from(added.to_string()) {
-            response.headers_mut().insert(name, value);
-        }
-    }
-    response
-}
-
-/// Writes the body of a page. Omits `key` if there are no items, since TAXII forbids empty lists.
-fn render_page_json(page: &CollectionPage, key: &str, items: impl Iterator<Item = impl AsRef<str>>) -> String {
+    // Omit `key` if there are no items, since TAXII forbids empty lists.
     let mut json = match page.next_token() {
         Some(next) => format!(r#"{{"more":true,"next":"{next}""#),
         None => r#"{"more":false"#.to_owned(),
@@ -218,7 +204,18 @@ fn render_page_json(page: &CollectionPage, key: &str, items: impl Iterator<Item 
         json.push_str(item.as_ref());
     }
     json.push_str(if page.is_empty() { "}" } else { "]}" });
-    json
+
+    let mut response = raw_json_response(StatusCode::OK, json);
+
+    // An empty page reports the time at which the next one starts.
+    let first = page.objects().next().map(|object| object.added).or(page.next);
+    for (name, added) in [(ADDED_FIRST, first), (ADDED_LAST, page.last_added())] {
+        let Some(added) = added else { continue };
+        if let Ok(value) = HeaderValue::try_from(added.to_string()) {
+            response.headers_mut().insert(name, value);
+        }
+    }
+    response
 }
 
 /// Adds up to 50,000 objects and publishes them under policy, after an operator's review unless the account may publish. Invalid

@@ -62,25 +62,23 @@ impl TaxiiServerState {
 
         read_as_caller(&self.repository.access, caller, OUTPUT, move |reader| {
             let page = StixReadSession::new(&library, reader)?.serve_page(&collection, &filter)?;
-            spawn_prefetch_tasks(&library, &account, &page);
+
+            // Load the documents that follow `page` into the cache in the background, with the rights of `account`.
+            for &slot in &page.to_prefetch {
+                let library = library.clone();
+                let access = library.access.clone();
+                let account = account.clone();
+                let prefetch = move |reader: &Reader<'_>| {
+                    Ok(StixReadSession::new(&library, &reader.for_internal_use())?.prefetch_document(slot)?)
+                };
+
+                // Errors are ignored here, and surface when a page reaches that document.
+                cresset_tasks::spawn(async move { read_as_caller(&access, account, OUTPUT, prefetch).await });
+            }
+
             Ok(render(page))
         })
         .await
-    }
-}
-
-/// Loads the documents that follow `page` into the cache in the background, with the rights of `account`.
-fn spawn_prefetch_tasks(library: &Arc<StixRepository>, account: &Caller, page: &CollectionPage) {
-    for &slot in &page.to_prefetch {
-        let library = library.clone();
-        let access = library.access.clone();
-        let account = account.clone();
-        let prefetch = move |reader: &Reader<'_>| {
-            Ok(StixReadSession::new(&library, &reader.for_internal_use())?.prefetch_document(slot)?)
-        };
-
-        // Errors are ignored here, and surface when a page reaches that document.
-        cresset_tasks::spawn(async move { read_as_caller(&access, account, OUTPUT, prefetch).await });
     }
 }
 

@@ -9,7 +9,7 @@
 mod remote;
 
 use std::collections::HashSet;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -92,10 +92,6 @@ pub struct PollState {
 }
 
 impl PollState {
-    fn to_cursor(&self) -> PollCursor {
-        PollCursor::from_position(self.added_after.as_deref(), self.resume.as_ref())
-    }
-
     fn record_result(&mut self, receipt: &AddObjectsResult) {
         self.added += receipt.added.len();
         self.known += receipt.known.len();
@@ -204,15 +200,15 @@ impl Poller {
         if from_start {
             state.added_after = None;
             state.resume = None;
-            return state.to_cursor();
+            return PollCursor::from_state(state);
         }
 
-        let cursor = interrupted.unwrap_or_else(|| state.to_cursor());
+        let cursor = interrupted.unwrap_or_else(|| PollCursor::from_state(state));
         let is_token_expired =
             cursor.next.is_some() && self.hub.now().0.saturating_sub(cursor.received) > NEXT_AGE_MAX_S;
         if is_token_expired {
             state.resume = None;
-            return state.to_cursor();
+            return PollCursor::from_state(state);
         }
         cursor
     }
@@ -227,7 +223,7 @@ impl Poller {
         let is_rejected = outcome.as_ref().is_err_and(|error| error.cause == PollErrorKind::Rejected);
         if is_resumed && pages_received == 0 && is_rejected {
             state.resume = None;
-            cursor = state.to_cursor();
+            cursor = PollCursor::from_state(state);
             outcome = self.fetch_pages_and_store_batches(state, &mut cursor, &mut pages_received).await;
         }
 
@@ -305,20 +301,17 @@ impl Poller {
 
             // Note when we reached this position, and warn if paging by time may have jumped over objects.
             cursor.received = self.hub.now().0;
-            self.warn_if_objects_skipped(state, cursor);
+            if let Some(time) = cursor.gap.take() {
+                let warning = format!(
+                    "objects added at {time:.6} may be missing: they fill a page, and the server sends no `next`"
+                );
+                self.handle.set_item_problem(Some(Problem::new(&warning)));
+                state.record_rejections([warning].into_iter());
+            }
         }
 
         // The limit guards against a server that never stops paging.
         Err(PollErrorKind::Unavailable.into_error(format!("the poll stopped after {PAGES_MAX} pages")))
-    }
-
-    /// Warns the operator if paging by time may have skipped objects.
-    fn warn_if_objects_skipped(&self, state: &mut PollState, cursor: &mut PollCursor) {
-        let Some(time) = cursor.gap.take() else { return };
-        let warning =
-            format!("objects added at {time:.6} may be missing: they fill a page, and the server sends no `next`");
-        self.handle.set_item_problem(Some(Problem::new(&warning)));
-        state.record_rejections([warning].into_iter());
     }
 
     /// Stores the batch's objects as one document, then saves the polling position.
@@ -333,7 +326,14 @@ impl Poller {
         }
 
         let writer = self.writer.clone();
-        let account = self.build_publishing_account();
+
+        // The account that publishes polled objects. Each source has its own, so that it cannot withdraw other
+        // sources' objects.
+        let name = format!("taxii/{}", self.config.name);
+        let organisation =
+            Organisation { public_body: true, ..Organisation::new(derive_source_organisation_id(&name), &name) };
+        let account = Account { publishes: true, ..Account::for_connector(&name, organisation) };
+
         let label = self.config.label;
         let task = cresset_tasks::spawn_blocking(move || {
             writer.publish_or_submit_envelope(&account, &merge_pages(&pages)?, label)
@@ -345,14 +345,6 @@ impl Poller {
         state.record_result(&receipt);
         (state.added_after, state.resume) = cursor.position();
         self.save_state(state).map_err(|error| PollErrorKind::PositionLost.wrap_error(&error))
-    }
-
-    /// The account that publishes polled objects. Each source has its own, so that it cannot withdraw other sources' objects.
-    fn build_publishing_account(&self) -> Account {
-        let name = format!("taxii/{}", self.config.name);
-        let organisation =
-            Organisation { public_body: true, ..Organisation::new(derive_source_organisation_id(&name), &name) };
-        Account { publishes: true, ..Account::for_connector(&name, organisation) }
     }
 
     fn save_state(&self, state: &PollState) -> Result<(), StoreError> {
@@ -419,9 +411,11 @@ struct PollCursor {
 
 impl PollCursor {
     /// Continues at a position that [`Self::position`] gave.
-    fn from_position(added_after: Option<&str>, resume: Option<&PollResumePoint>) -> Self {
+    fn from_state(state: &PollState) -> Self {
+        let resume = state.resume.as_ref();
+
         Self {
-            after: added_after.and_then(|time| time.parse().ok()),
+            after: state.added_after.as_ref().and_then(|time| time.parse().ok()),
             next: resume.map(|resume| resume.next.clone()),
             next_is_position: resume.is_some(),
             latest: resume.and_then(|resume| resume.latest.as_ref()?.parse().ok()),
@@ -451,7 +445,7 @@ impl PollCursor {
         let RemotePage { body, objects, more, next, first, last } = page;
 
         // If the server reuses one `next` token for all pages, a loop can only be detected by repeated content.
-        let page_hash = hash_page(&body);
+        let page_hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&body);
         if self.previous.replace(page_hash) == Some(page_hash) {
             return Err("the server sends the same page again and again");
         }
@@ -472,29 +466,18 @@ impl PollCursor {
             self.next = next;
         } else if last > self.after {
             // There is no token, so continue from the time at which this page ended.
-            self.advance_by_time(first, last, objects);
+            // The next page may have more objects with the last timestamp, so overlap by 1 µs unless that repeats this page.
+            let overlap = last.and_then(|last| last.checked_sub(SignedDuration::from_micros(1)).ok());
+            let progresses = first.is_some() && first < last && overlap > self.after;
+            self.after = if progresses { overlap } else { last };
+            self.next = None;
+
+            // If the whole page has one timestamp, further objects with that time cannot be requested.
+            self.gap = if first == last && objects > 1 { last } else { None };
         } else {
             return Err("the server has more objects, but sends neither `next` nor a later time");
         }
 
         Ok(more)
     }
-
-    /// Moves past a page of a server that pages by time. `first` and `last` are the times of its objects.
-    fn advance_by_time(&mut self, first: Option<Timestamp>, last: Option<Timestamp>, objects: usize) {
-        // The next page may have more objects with the last timestamp, so overlap by 1 µs unless that repeats this page.
-        let overlap = last.and_then(|last| last.checked_sub(SignedDuration::from_micros(1)).ok());
-        let progresses = first.is_some() && first < last && overlap > self.after;
-        self.after = if progresses { overlap } else { last };
-        self.next = None;
-
-        // If the whole page has one timestamp, further objects with that time cannot be requested.
-        self.gap = if first == last && objects > 1 { last } else { None };
-    }
-}
-
-fn hash_page(body: &[u8]) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    body.hash(&mut hasher);
-    hasher.finish()
 }

@@ -114,7 +114,12 @@ impl RemoteCollection {
         after: Option<Timestamp>,
         next: Option<&str>,
     ) -> Result<RemotePage, PollError> {
-        let query = build_query(after, next);
+        let query = url::form_urlencoded::Serializer::new(String::new())
+            .append_pair("limit", &LIMIT.to_string())
+            .extend_pairs(after.map(|time| ("added_after", format!("{time:.6}"))))
+            .extend_pairs(next.map(|next| ("next", next)))
+            .finish();
+
         let mut waits = 0;
         loop {
             let mut request = self.remote.build_request_with_query(Method::GET, "objects/", Some(&query));
@@ -137,13 +142,6 @@ impl RemoteCollection {
             waits += 1;
         }
     }
-}
-
-fn build_query(after: Option<Timestamp>, next: Option<&str>) -> String {
-    let after = after.map(|time| format!("{time:.6}"));
-    let parameters = [("limit", Some(LIMIT.to_string())), ("added_after", after), ("next", next.map(str::to_owned))];
-    let parameters = parameters.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    url::form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish()
 }
 
 fn load_authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, String> {
@@ -172,7 +170,14 @@ fn load_authorization(config: &SourceConfig) -> Result<Option<HeaderValue>, Stri
 /// Turns an HTTP error from a TAXII server that we poll into our own error. It has a message that quotes the
 /// server, a hint at which setting the operator should check, and any pause that the server asks for.
 fn convert_error_response(response: &OutboundResponse) -> PollError {
-    let text = quote_error_message(&response.body);
+    // Quote the TAXII error message after a colon, if there is one within the first 64 KiB.
+    let error =
+        serde_json::from_slice::<Value>(response.body.get(..1 << 16).unwrap_or(&response.body)).unwrap_or_default();
+    let text = match ["description", "title"].iter().find_map(|key| error.get(key)?.as_str()) {
+        Some(description) => format!(": {}", sanitise_remote_text(description)),
+        None => String::new(),
+    };
+
     let hint = match response.status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
             Some("check `user` and `key_file`, or `certificate` and `key`")
@@ -200,15 +205,6 @@ fn convert_error_response(response: &OutboundResponse) -> PollError {
     let message = format!("the server returned {}{text}", response.status);
     let problem = Problem { message, hint: hint.map(str::to_owned) };
     PollError { cause, failure: ConnectorFailure { problem, retry_after: pause } }
-}
-
-/// Quotes the TAXII error message after a colon, if there is one within the first 64 KiB.
-fn quote_error_message(body: &[u8]) -> String {
-    let error = serde_json::from_slice::<Value>(body.get(..1 << 16).unwrap_or(body)).unwrap_or_default();
-    match ["description", "title"].iter().find_map(|key| error.get(key)?.as_str()) {
-        Some(description) => format!(": {}", sanitise_remote_text(description)),
-        None => String::new(),
-    }
 }
 
 /// A server's text, short and on one line.

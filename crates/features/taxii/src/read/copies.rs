@@ -185,25 +185,21 @@ impl<'a> StixReadSession<'a> {
         let Some(rivals) = self.find_competing_documents(holder, object, others)? else { return Ok(false) };
 
         // Compare the object with its own document, and then with the other documents that have its id.
-        let comparison = CopyComparison { holder, object, added, collection, has_older: false, has_newer: false };
-        self.is_preferred_copy(comparison, document, &rivals, versions)
-    }
+        let mut comparison = CopyComparison { holder, object, added, collection, has_older: false, has_newer: false };
 
-    /// Whether the compared object has a requested version, and no copy in `document` or `rivals` supersedes it.
-    fn is_preferred_copy(
-        &mut self,
-        mut comparison: CopyComparison<'_>,
-        document: &Arc<StixDocumentView>,
-        rivals: &[Rc<VisibleDocument>],
-        versions: &VersionFilter,
-    ) -> Result<bool, StoreError> {
         // Most objects have no other copy, and need no search for one.
         if rivals.is_empty() && !document.repeats_ids {
             return Ok(comparison.is_version_requested(versions));
         }
 
-        let holder = comparison.holder;
-        for other in select_documents_to_compare(holder, rivals, versions) {
+        // Bound the cost: take the newest rivals, and the oldest if the first version is requested.
+        let mut compared = vec![holder];
+        compared.extend(rivals.iter().take(COMPARED_MAX).map(Rc::as_ref));
+        if versions.first && rivals.len() > COMPARED_MAX {
+            compared.extend(rivals.last().map(Rc::as_ref));
+        }
+
+        for other in compared {
             let opened = if std::ptr::eq(other, holder) { Some(document.clone()) } else { self.open_document(other)? };
             if let Some(opened) = &opened {
                 // Another copy of this very version is served instead.
@@ -221,20 +217,6 @@ impl<'a> StixReadSession<'a> {
 
         Ok(true)
     }
-}
-
-/// Bounds the cost of a comparison: takes the newest rivals, and the oldest if the first version is requested.
-fn select_documents_to_compare<'d>(
-    holder: &'d VisibleDocument,
-    rivals: &'d [Rc<VisibleDocument>],
-    versions: &VersionFilter,
-) -> Vec<&'d VisibleDocument> {
-    let mut compared = vec![holder];
-    compared.extend(rivals.iter().take(COMPARED_MAX).map(Rc::as_ref));
-    if versions.first && rivals.len() > COMPARED_MAX {
-        compared.extend(rivals.last().map(Rc::as_ref));
-    }
-    compared
 }
 
 /// Compares one object of `holder` with the other copies and versions of its id.

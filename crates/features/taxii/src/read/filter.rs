@@ -134,7 +134,10 @@ impl TaxiiFilter {
                 self.after = self.after.max(times.next().transpose()?.unwrap_or_default());
                 self.notices_after = Some(times.next().transpose()?.unwrap_or_default());
             }
-            "limit" => self.limit = parse_limit(value)?.min(LIMIT_MAX),
+            "limit" => match value.parse() {
+                Ok(limit @ 1..) => self.limit = LIMIT_MAX.min(limit),
+                _ => return Err(HttpError::bad_request("Invalid `limit`: expected a number above zero.")),
+            },
             "match[id]" => self.ids.extend(values),
             "match[type]" => self.types.extend(values),
             "match[spec_version]" => self.spec_versions.extend(values),
@@ -160,7 +163,8 @@ impl TaxiiFilter {
 
     /// Like [`Self::accepts`] for an ending, which lacks the properties by which the client has selected the object.
     pub(super) fn accepts_ending(&self, ending: &ServedStixObject) -> bool {
-        self.accepts_identity(ending) && self.properties.matches_tlp(ending.marking.tlp)
+        let labels = self.properties.conditions.get(&(MatchProperty::Tlp, Comparison::Equal));
+        self.accepts_identity(ending) && labels.is_none_or(|labels| labels.contains(&Operand::Tlp(ending.marking.tlp)))
     }
 
     fn accepts_identity(&self, object: &ServedStixObject) -> bool {
@@ -173,13 +177,6 @@ impl TaxiiFilter {
 fn parse_next_page_token(text: &str) -> Result<UnixMicros, HttpError> {
     UnixMicros::from_key(text)
         .ok_or_else(|| HttpError::bad_request("Invalid `next`: pass the value of the previous page."))
-}
-
-fn parse_limit(text: &str) -> Result<usize, HttpError> {
-    match text.parse() {
-        Ok(limit) if limit > 0 => Ok(limit),
-        _ => Err(HttpError::bad_request("Invalid `limit`: expected a number above zero.")),
-    }
 }
 
 /// Properties of the object itself, with one value (tier 1) or a list (tier 2).
@@ -298,12 +295,6 @@ impl PropertyFilters {
             wanted.insert(Operand::Text(list.to_lowercase()));
         }
         Ok(())
-    }
-
-    /// Whether `match[tlp]` admits a label.
-    fn matches_tlp(&self, tlp: Tlp) -> bool {
-        let wanted = self.conditions.get(&(MatchProperty::Tlp, Comparison::Equal));
-        wanted.is_none_or(|wanted| wanted.contains(&Operand::Tlp(tlp)))
     }
 
     pub(super) fn matches(&self, object: &ServedStixObject) -> bool {

@@ -37,14 +37,6 @@ struct PageBuilder<'s> {
     began: Instant,
 }
 
-impl PageBuilder<'_> {
-    /// How many objects to examine next: at least one more than fits, to learn whether there is a next page.
-    fn next_batch_size(&self) -> usize {
-        let room = self.filter.limit.saturating_sub(self.page.entries.len());
-        (room + 1).max(LOOKUPS_MIN)
-    }
-}
-
 impl StixReadSession<'_> {
     /// Builds a page. Its cost depends on the page size and the objects filtered out, not on the objects before the cursor.
     pub(super) fn build_page(
@@ -75,7 +67,8 @@ impl StixReadSession<'_> {
         id: &str,
     ) -> Result<Option<StoredCopy>, StoreError> {
         let filter = TaxiiFilter { ids: [id.to_owned()].into(), ..TaxiiFilter::with_versions(VersionFilter::last()) };
-        let mut page = self.build_page(collection, &filter, PendingNotices::none())?;
+        let no_notices = PendingNotices { horizon: UnixMicros(u64::MAX), loaded: VecDeque::new(), rest: None };
+        let mut page = self.build_page(collection, &filter, no_notices)?;
         Ok(page.entries.pop().and_then(|entry| entry.stored))
     }
 
@@ -177,21 +170,16 @@ impl StixReadSession<'_> {
 
         let versions = &search.filter.versions;
         let needs_history = versions.all || versions.first || !versions.exact.is_empty();
-        if needs_history { Ok(holders) } else { self.select_holders_in_collection(search.collection, id, holders) }
-    }
+        if needs_history {
+            return Ok(holders);
+        }
 
-    /// The first `COMPARED_MAX` documents that have a copy of `id` in the collection.
-    fn select_holders_in_collection(
-        &mut self,
-        collection: &Collection,
-        id: &str,
-        holders: VisibleDocuments,
-    ) -> Result<VisibleDocuments, StoreError> {
+        // Take the first `COMPARED_MAX` documents that have a copy of `id` in the collection.
         let mut selected = VisibleDocuments::new();
         for holder in holders {
             if selected.len() < COMPARED_MAX
                 && let Some(document) = self.open_document(&holder)?
-                && document.find_versions(id).any(|(_, copy)| collection.includes(&copy.marking))
+                && document.find_versions(id).any(|(_, copy)| search.collection.includes(&copy.marking))
             {
                 selected.push(holder);
             }
@@ -255,7 +243,9 @@ impl StixReadSession<'_> {
         // Work in batches, so that the objects' copies in other documents can be looked up together.
         let mut has_red_object = false;
         while builder.page.next.is_none() {
-            let batch: Vec<_> = matching.by_ref().take(builder.next_batch_size()).collect();
+            // One object more than the page has room for shows whether another page follows.
+            let room = filter.limit.saturating_sub(builder.page.entries.len());
+            let batch: Vec<_> = matching.by_ref().take((room + 1).max(LOOKUPS_MIN)).collect();
             if batch.is_empty() {
                 break;
             }
@@ -290,7 +280,17 @@ impl StixReadSession<'_> {
         let slot = holder.slot;
 
         // Find the documents that may have other copies. If the request names ids, they are in `by_id` already.
-        let batch_documents = if by_id.is_empty() { self.find_documents_to_compare(batch, slot)? } else { Vec::new() };
+        let mut batch_documents = Vec::new();
+        if by_id.is_empty() {
+            batch_documents = self.find_documents_for_ids(batch.iter().map(|(_, object)| &*object.id))?;
+
+            // Converted documents are not compared with each other: many events share a galaxy cluster, and each would be converted.
+            if !slot.is_stix {
+                for holders in &mut batch_documents {
+                    holders.retain(|other| other.slot.is_stix || other.slot.document == slot.document);
+                }
+            }
+        }
 
         let mut has_red_object = false;
         for (index, &(position, object)) in batch.iter().enumerate() {
@@ -322,23 +322,6 @@ impl StixReadSession<'_> {
             }
         }
         Ok(has_red_object)
-    }
-
-    /// For each object of a batch from the document in `slot`, finds the documents that may have other copies of it.
-    fn find_documents_to_compare(
-        &mut self,
-        batch: &[(usize, &ServedStixObject)],
-        slot: TimelineSlot,
-    ) -> Result<Vec<VisibleDocuments>, StoreError> {
-        let mut documents = self.find_documents_for_ids(batch.iter().map(|(_, object)| &*object.id))?;
-
-        // Converted documents are not compared with each other: many events share a galaxy cluster, and each would be converted.
-        if !slot.is_stix {
-            for holders in &mut documents {
-                holders.retain(|other| other.slot.is_stix || other.slot.document == slot.document);
-            }
-        }
-        Ok(documents)
     }
 }
 
@@ -456,10 +439,6 @@ pub(super) struct PendingNotices<'c> {
 }
 
 impl<'c> PendingNotices<'c> {
-    fn none() -> Self {
-        Self { horizon: UnixMicros(u64::MAX), loaded: VecDeque::new(), rest: None }
-    }
-
     pub(super) fn new(
         copy: &'c ClientCopy<'c>,
         filter: &TaxiiFilter,

@@ -13,7 +13,7 @@ use super::copies::StixReadSession;
 use super::document::{ServedStixObject, to_search_term};
 use super::ending::{raise_version, to_served_element};
 use super::filter::TaxiiFilter;
-use super::page::{CollectionPage, PendingNotices, StoredCopy};
+use super::page::{CollectionPage, PendingNotices};
 use super::upgrade::upgrade_object;
 use crate::time::UnixMicros;
 
@@ -106,15 +106,12 @@ fn replace_endings_by_returns(
         let Some(least) = returned.get(&*object.id) else { continue };
 
         let is_announced = copy.find_notice(&object.id)?.is_some_and(|notice| notice.at > page.notices_after.0);
-        if is_announced && is_newest_in_document(stored, object) {
+        let newest = stored.document.find_versions(&object.id).next_back();
+        if is_announced && newest.is_some_and(|(_, newest)| newest.time == object.time) {
             entry.replacement = raise_version(object, UnixMicros(*least), !stored.holder.slot.is_stix).map(Box::new);
         }
     }
     Ok(())
-}
-
-fn is_newest_in_document(stored: &StoredCopy, object: &ServedStixObject) -> bool {
-    stored.document.find_versions(&object.id).next_back().is_some_and(|(_, newest)| newest.time == object.time)
 }
 
 /// What an account sees of a collection now.

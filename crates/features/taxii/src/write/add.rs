@@ -72,7 +72,15 @@ impl TaxiiWriter {
         // Each check moves the objects that it refuses to `failures`, and the others go on.
         let (objects, failures) = envelope.partition_valid_objects(&requested);
         let mut validation = EnvelopeValidation { objects, failures, label };
-        self.flag_new_ids(&mut validation.objects)?;
+
+        // Flag the ids that are not in the index. Most ids are new, and need no lookup of copies or owners.
+        let terms = Vec::from_iter(validation.objects.iter().map(|object| to_search_term(&object.detail.id)));
+        for (object, documents) in
+            validation.objects.iter_mut().zip(self.library.access.find_candidates_per_term(&terms)?)
+        {
+            object.may_be_stored = documents.is_none_or(|documents| !documents.is_empty());
+        }
+
         self.refuse_withdrawn_or_erased_objects(&reader, &mut validation)?;
 
         // An object that would replace somebody else's hidden one is not refused, but sends the envelope to review.
@@ -107,15 +115,6 @@ impl TaxiiWriter {
             }
             outcome => outcome,
         }
-    }
-
-    /// Flags the ids that are not in the index. Most ids are new, and need no lookup of copies or owners.
-    fn flag_new_ids(&self, objects: &mut [PostedObject<'_>]) -> Result<(), StoreError> {
-        let terms = Vec::from_iter(objects.iter().map(|object| to_search_term(&object.detail.id)));
-        for (object, documents) in objects.iter_mut().zip(self.library.access.find_candidates_per_term(&terms)?) {
-            object.may_be_stored = documents.is_none_or(|documents| !documents.is_empty());
-        }
-        Ok(())
     }
 
     /// Parses each object separately, because only the format's parser finds some errors and it stops at the first.
@@ -179,7 +178,13 @@ impl TaxiiWriter {
             return Ok(AddObjectsResult { known, ..AddObjectsResult::default() });
         }
 
-        let draft = self.build_draft_of_new_objects(account, admission, &statuses)?;
+        // Bundle the new objects with those known ones from which they inherit sharing restrictions.
+        let objects = select_new_with_context(objects, &statuses);
+
+        // Applying a default label takes the full preparation. Otherwise the document only needs a version number.
+        let intake =
+            if admission.label.is_some() { IntakeSteps::Full(admission.label) } else { IntakeSteps::Numbering };
+        let draft = self.build_draft(&account.organisation.uuid, &objects, intake)?;
 
         // Publish the document after the hub's usual delay (hold), or queue it for an operator if the account may
         // not publish.
@@ -194,22 +199,6 @@ impl TaxiiWriter {
 
         let document = Some(draft.uuid.hyphenated());
         Ok(AddObjectsResult { document, added, known, note, ..AddObjectsResult::default() })
-    }
-
-    /// Bundles the new objects with those known ones from which they inherit sharing restrictions.
-    fn build_draft_of_new_objects(
-        &self,
-        account: &Account,
-        admission: &EnvelopeValidation<'_>,
-        statuses: &[PostedStatus],
-    ) -> Result<DraftBundle> {
-        let is_new: Vec<bool> = statuses.iter().map(|status| *status != PostedStatus::Known).collect();
-        let objects = select_new_with_context(&admission.objects, &is_new);
-
-        // Applying a default label takes the full preparation. Otherwise the document only needs a version number.
-        let intake =
-            if admission.label.is_some() { IntakeSteps::Full(admission.label) } else { IntakeSteps::Numbering };
-        self.build_draft(&account.organisation.uuid, &objects, intake)
     }
 
     /// Logs the new document, and withdraws the versions that it restricts. It is stored already, so an error becomes a warning.
@@ -331,7 +320,10 @@ impl TaxiiWriter {
         for conflict in replaced {
             // No real conflict: the object is this organisation's, but a restore from backup lost that record,
             // which is now repaired.
-            if self.try_restore_ownership(account, &conflict.object, conflict.owner)? {
+            if conflict.owner == Owner::Operator
+                && self.publisher.was_minted_for(&conflict.object, &account.organisation.uuid)
+            {
+                self.publisher.assign_to_organisation(&conflict.object, &account.organisation.uuid)?;
                 continue;
             }
 
@@ -351,15 +343,6 @@ impl TaxiiWriter {
         Ok(replaces_hidden)
     }
 
-    /// Gives a document back to the account's organisation if a restore has lost that record. Returns whether it did.
-    fn try_restore_ownership(&self, account: &Account, document: &ObjectUuid, owner: Owner) -> Result<bool> {
-        let is_own = owner == Owner::Operator && self.publisher.was_minted_for(document, &account.organisation.uuid);
-        if is_own {
-            self.publisher.assign_to_organisation(document, &account.organisation.uuid)?;
-        }
-        Ok(is_own)
-    }
-
     /// Rejects the objects that have a `cause`, and any objects that would be shared more widely without them.
     fn refuse_with_dependents<'e, 'c>(
         &self,
@@ -373,24 +356,19 @@ impl TaxiiWriter {
             return Ok(());
         }
 
-        let before = self.compute_markings_refusing_unparsable(admission);
+        // If invalid objects prevent computing the markings, refuse them and try once more.
+        let mut before = self.compute_markings(admission);
+        if is_invalid_input_error(&before) {
+            self.refuse_unparsable_objects(admission);
+            before = self.compute_markings(admission);
+        }
+
         admission.refuse_matching(cause);
         match before.and_then(|before| self.refuse_objects_with_weakened_marking(&before, admission)) {
             Err(error) if error.kind == ErrorKind::Invalid => admission.refuse_matching(|_| Some(&error.message)),
             result => result?,
         }
         Ok(())
-    }
-
-    /// Computes the objects' markings. If invalid objects prevent that, refuses them and tries once more.
-    fn compute_markings_refusing_unparsable(&self, admission: &mut EnvelopeValidation<'_>) -> Result<StixDocumentView> {
-        let markings = self.compute_markings(admission);
-        if !is_invalid_input_error(&markings) {
-            return markings;
-        }
-
-        self.refuse_unparsable_objects(admission);
-        self.compute_markings(admission)
     }
 
     /// Rejects the objects whose marking is weaker than in `before`, such as a relationship that inherited a rejected victim's TLP.
@@ -481,13 +459,13 @@ fn classify_object_against_stored_copies(
 
 /// The new objects, plus the known objects that restrict them and everything these refer to. A marking depends on definitions,
 /// relationship endpoints, containers and victims.
-fn select_new_with_context<'e>(objects: &[PostedObject<'e>], is_new: &[bool]) -> Vec<&'e str> {
+fn select_new_with_context<'e>(objects: &[PostedObject<'e>], statuses: &[PostedStatus]) -> Vec<&'e str> {
     // Select the new objects. Index the known ones by their own id, and by the ids that they restrict.
     let mut known = HashMap::<&str, Vec<usize>>::new();
     let mut selected = BTreeSet::new();
     let mut restrictors = HashMap::<String, Vec<usize>>::new();
-    for (position, (object, is_new)) in objects.iter().zip(is_new).enumerate() {
-        if *is_new {
+    for (position, (object, status)) in objects.iter().zip(statuses).enumerate() {
+        if *status != PostedStatus::Known {
             selected.insert(position);
         } else {
             known.entry(&object.detail.id).or_default().push(position);

@@ -32,17 +32,6 @@ struct OwnedStixDocument {
     pending: Option<(PendingLocation, DraftBundle)>,
 }
 
-impl OwnedStixDocument {
-    /// Returns the ids and versions of the selected objects, except for those that conversion has generated.
-    fn select_versions(
-        &self,
-        is_selected: &dyn Fn(&Self, &ServedStixObject) -> bool,
-    ) -> BTreeSet<(&str, Option<&str>)> {
-        let selected = self.visible.objects.iter().filter(|object| !object.is_derived && is_selected(self, object));
-        selected.map(|object| (&*object.id, object.version.as_deref())).collect()
-    }
-}
-
 /// The objects of a new document, as possible successors of earlier versions.
 struct Successors<'a> {
     document: &'a StixDocumentView,
@@ -53,18 +42,10 @@ struct Successors<'a> {
 }
 
 impl Successors<'_> {
-    fn raises_tlp_of_any_object(&self, earlier: &OwnedStixDocument) -> bool {
-        earlier.visible.objects.iter().any(|old| self.raises_tlp_of_object(earlier, old))
-    }
-
     /// Whether `old`, an object of `earlier`, now has a stricter TLP.
     fn raises_tlp_of_object(&self, earlier: &OwnedStixDocument, old: &ServedStixObject) -> bool {
         self.has_successor(old, |old, new| new.marking.tlp > old.marking.tlp)
             && !parse_stix_uuid(&old.id).is_some_and(|id| self.unaffected.contains(&(earlier.uuid, id)))
-    }
-
-    fn revokes_or_corrects_indicator(&self, old: &ServedStixObject) -> bool {
-        self.has_successor(old, is_indicator_revoked_or_corrected)
     }
 
     fn has_successor(&self, old: &ServedStixObject, test: fn(&ServedStixObject, &ServedStixObject) -> bool) -> bool {
@@ -91,18 +72,12 @@ impl TaxiiWriter {
 
         let objects = own.iter().flat_map(|own| &own.visible.objects);
         let times: BTreeSet<_> = objects.filter(|object| filter.accepts(object)).map(|object| object.time).collect();
-        let is_deleted = |object: &ServedStixObject| {
+        let is_deleted = |_: &OwnedStixDocument, object: &ServedStixObject| {
             let has_older = times.first() != Some(&object.time);
             let has_newer = times.last() != Some(&object.time);
             filter.accepts(object) && object.time.is_none_or(|time| filter.versions.matches(time, has_older, has_newer))
         };
-        self.remove_objects(
-            account,
-            &own,
-            |_, object| is_deleted(object),
-            Class::Error,
-            "an object was deleted over TAXII",
-        )
+        self.remove_objects(account, &own, is_deleted, Class::Error, "an object was deleted over TAXII")
     }
 
     /// Takes back the organisation's earlier versions of STIX objects that the `new` document restricts, revokes or
@@ -143,18 +118,11 @@ impl TaxiiWriter {
             ids: added,
             unaffected: self.find_copies_keeping_their_marking(new, &earlier)?,
         };
-        self.remove_restricted_or_corrected_objects(account, &earlier, &successors)
-    }
 
-    /// Removes from the `earlier` documents the objects that `successors` restrict or correct.
-    fn remove_restricted_or_corrected_objects(
-        &self,
-        account: &Account,
-        earlier: &[OwnedStixDocument],
-        successors: &Successors<'_>,
-    ) -> Result<()> {
         // A stricter TLP is the graver reason, so it decides the class of all withdrawals.
-        let has_stricter_tlp = earlier.iter().any(|document| successors.raises_tlp_of_any_object(document));
+        let has_stricter_tlp = earlier
+            .iter()
+            .any(|document| document.visible.objects.iter().any(|old| successors.raises_tlp_of_object(document, old)));
         let (class, reason) = if has_stricter_tlp {
             (Class::SourceProtection, "an object got a stricter TLP over TAXII")
         } else {
@@ -162,9 +130,10 @@ impl TaxiiWriter {
         };
 
         let is_superseded = |document: &OwnedStixDocument, old: &ServedStixObject| {
-            successors.raises_tlp_of_object(document, old) || successors.revokes_or_corrects_indicator(old)
+            successors.raises_tlp_of_object(document, old)
+                || successors.has_successor(old, is_indicator_revoked_or_corrected)
         };
-        self.remove_objects(account, earlier, is_superseded, class, reason)?;
+        self.remove_objects(account, &earlier, is_superseded, class, reason)?;
         Ok(())
     }
 
@@ -211,28 +180,16 @@ impl TaxiiWriter {
             documents.push(OwnedStixDocument { uuid: draft.uuid, owner, visible, pending: Some((queue, draft)) });
         }
 
-        if !published_ids.is_empty() {
-            documents.extend(self.find_own_published_documents(account, reader, published_ids)?);
+        if published_ids.is_empty() {
+            return Ok(documents);
         }
-        Ok(documents)
-    }
-
-    /// Finds the published STIX documents from which the account may delete objects with these `ids`: those that
-    /// its own organisation has added at this hub. Each comes with the content that the account may see. They are
-    /// only candidates, so the caller must still look for the ids in them.
-    fn find_own_published_documents(
-        &self,
-        account: &Account,
-        reader: &Reader<'_>,
-        ids: &BTreeSet<&str>,
-    ) -> Result<Vec<OwnedStixDocument>> {
-        let mut documents = Vec::new();
 
         // The search index knows an id such as `indicator--UUID` by its UUID.
-        let terms = vec![ids.iter().copied().filter_map(parse_stix_uuid).map(SearchTerm::Element).collect()];
+        let terms = vec![published_ids.iter().copied().filter_map(parse_stix_uuid).map(SearchTerm::Element).collect()];
         let format = Some(STIX_MEDIA_TYPE.to_owned());
         let origins = vec![self.publisher.me()];
 
+        // These are only candidates, so the caller must still look for the ids in them.
         for handle in reader.scan_candidates(&Query { format, origins, terms, ..Query::default() }) {
             let handle = handle?;
             let formats = &self.library.formats;
@@ -268,7 +225,9 @@ impl TaxiiWriter {
         // Find the ids and versions to remove from each document.
         let mut affected = Vec::new();
         for document in documents {
-            let versions = document.select_versions(&is_selected);
+            let selected =
+                document.visible.objects.iter().filter(|object| !object.is_derived && is_selected(document, object));
+            let versions = BTreeSet::from_iter(selected.map(|object| (&*object.id, object.version.as_deref())));
             if !versions.is_empty() {
                 affected.push((document, versions));
             }
@@ -311,11 +270,13 @@ impl TaxiiWriter {
             self.publish_or_submit(account, document.owner, remainder, release)?;
         }
 
-        if let Some((queue, _)) = document.pending {
-            return self.cancel_pending(queue);
+        match document.pending {
+            Some((PendingLocation::Hold(number), _)) => Ok(hold::cancel(&self.publisher, number).map(drop)?),
+            Some((PendingLocation::Review(number), _)) => self.submissions.reject_and_destroy(number),
+            None => {
+                self.withdrawals.withdraw(&account.build_withdrawal_request(document.uuid, class, reason)).map(drop)
+            }
         }
-        self.withdrawals.withdraw(&account.build_withdrawal_request(document.uuid, class, reason))?;
-        Ok(())
     }
 
     /// Builds the STIX bundle that replaces `document` when some of its objects are deleted: everything except the
@@ -360,8 +321,16 @@ impl TaxiiWriter {
         account: &Account,
         ids: &BTreeSet<&str>,
     ) -> Result<Vec<(PendingLocation, DraftBundle)>> {
+        let mut pending = Vec::new();
+        for (number, held) in hold::list(&self.publisher)? {
+            pending.extend(held.objects.first().map(|object| (PendingLocation::Hold(number), object.0)));
+        }
+        for (number, submission) in self.submissions.list_pending()? {
+            pending.push((PendingLocation::Review(number), submission.object));
+        }
+
         let mut found = Vec::new();
-        for (queue, uuid) in self.list_pending_objects()? {
+        for (queue, uuid) in pending {
             if self.load_owner(&uuid)?.is_none_or(|owner| owner.account != account.id) {
                 continue;
             }
@@ -376,25 +345,6 @@ impl TaxiiWriter {
             }
         }
         Ok(found)
-    }
-
-    /// Lists the objects that are on hold, and then those that await review.
-    fn list_pending_objects(&self) -> Result<Vec<(PendingLocation, ObjectUuid)>> {
-        let mut pending = Vec::new();
-        for (number, held) in hold::list(&self.publisher)? {
-            pending.extend(held.objects.first().map(|object| (PendingLocation::Hold(number), object.0)));
-        }
-        for (number, submission) in self.submissions.list_pending()? {
-            pending.push((PendingLocation::Review(number), submission.object));
-        }
-        Ok(pending)
-    }
-
-    fn cancel_pending(&self, queue: PendingLocation) -> Result<()> {
-        match queue {
-            PendingLocation::Hold(number) => Ok(hold::cancel(&self.publisher, number).map(drop)?),
-            PendingLocation::Review(number) => self.submissions.reject_and_destroy(number),
-        }
     }
 }
 

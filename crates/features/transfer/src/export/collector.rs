@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use cresset_federation::{DraftError, FileNumberRange, LoggedLeaf, TransferDraft, Withdrawal};
+use cresset_federation::{DraftError, FileNumberRange, TransferDraft, Withdrawal};
 use cresset_hub::access::{
-    AccessService, ChangePage, DeliveredVersions, Feed, OpenOfferOutcome, TransferOffer, TransferReader, VerifiableView,
+    AccessService, ChangePage, Feed, OpenOfferOutcome, TransferOffer, TransferReader, VerifiableView,
 };
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::proofs::CoveringCheckpoints;
@@ -12,7 +12,6 @@ use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::withdrawal::Class;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
-use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
 
 use super::ledger::{ExportEntry, ExportLedger, FeedPositions, SentWithdrawal};
@@ -172,7 +171,18 @@ impl ExportCollector<'_, '_> {
     fn add_pending_content_and_withdrawals(&mut self, uuid: &ObjectUuid) -> Result<bool, ServiceError> {
         let old = self.ledger.load_entry(uuid)?;
         let file_number = self.next_file_number();
-        let delivered = self.find_delivered_versions(uuid, &old)?;
+
+        // After a restore, the receiver may hold a version that the ledger has no record of.
+        let mut delivered = old.delivered.clone();
+        if let Some(lost) = self.ledger.state.lost
+            && let Some(version) = self.reader.find_possibly_delivered_version(
+                uuid,
+                &delivered,
+                lost.latest_possible_publication_time(),
+            )?
+        {
+            delivered.record_transfer(version);
+        }
 
         // Compare what the receiver has with what it may have now. This yields the versions to take back, and an offer:
         // the content that may be sent, if any.
@@ -185,7 +195,9 @@ impl ExportCollector<'_, '_> {
         // The object is in this file already. The receiver applies a file's withdrawals before its objects, so a file
         // can carry only one state per object, and any further change must wait.
         if old.file == Some(file_number) {
-            return Ok(is_up_to_date(&old, examined.offer.as_ref(), &withdrawals));
+            let has_new_content = examined.offer.is_some_and(|offer| old.should_send_object_view(&offer.disclosure));
+            let has_new_withdrawal = withdrawals.iter().any(|withdrawal| !old.has_covering_withdrawal(withdrawal));
+            return Ok(!has_new_content && !has_new_withdrawal);
         }
 
         // Send the withdrawals that the receiver lacks, then any new content, and record both in the ledger.
@@ -206,22 +218,6 @@ impl ExportCollector<'_, '_> {
         };
         self.ledger.replace_entry(uuid, &old, &entry);
         Ok(has_room)
-    }
-
-    /// Returns the versions of an object that the receiver has, or may have.
-    fn find_delivered_versions(&self, uuid: &ObjectUuid, old: &ExportEntry) -> Result<DeliveredVersions, ServiceError> {
-        // After a restore, the receiver may hold a version that the ledger has no record of.
-        let mut delivered = old.delivered.clone();
-        if let Some(lost) = self.ledger.state.lost
-            && let Some(version) = self.reader.find_possibly_delivered_version(
-                uuid,
-                &delivered,
-                lost.latest_possible_publication_time(),
-            )?
-        {
-            delivered.record_transfer(version);
-        }
-        Ok(delivered)
     }
 
     /// If the object's last file is being resent, marks its content as lost and repeats the withdrawals of the lost files.
@@ -322,20 +318,9 @@ impl ExportCollector<'_, '_> {
             }
         }
 
-        Ok(self.add_to_draft(offer, share, payload, origin_proof))
-    }
-
-    /// Adds an opened view to the file if it fits, and counts it.
-    fn add_to_draft(
-        &mut self,
-        offer: &TransferOffer,
-        share: PublishShare,
-        payload: Vec<u8>,
-        origin_proof: Option<LoggedLeaf>,
-    ) -> AddObjectOutcome {
         let record_bytes = origin_proof.as_ref().map_or(0, |proof| proof.opening.share.len());
         let bytes = payload.len() + record_bytes + OBJECT_OVERHEAD_BYTES;
-        match self.gathered.draft.add_object(share, payload, origin_proof) {
+        Ok(match self.gathered.draft.add_object(share, payload, origin_proof) {
             Ok(()) => {
                 self.gathered.objects += 1;
                 self.gathered.bytes += bytes as u64;
@@ -346,7 +331,7 @@ impl ExportCollector<'_, '_> {
                 self.gathered.refused = Some(format!("object {}: {error}", offer.handle.object.uuid.hyphenated()));
                 AddObjectOutcome::Withheld
             }
-        }
+        })
     }
 
     fn add_withdrawal(
@@ -365,11 +350,4 @@ impl ExportCollector<'_, '_> {
     fn next_file_number(&self) -> u64 {
         self.ledger.state.number + 1
     }
-}
-
-/// Whether the offered content and all of these withdrawals have been sent already.
-fn is_up_to_date(old: &ExportEntry, offer: Option<&TransferOffer>, withdrawals: &[SentWithdrawal]) -> bool {
-    let has_new_content = offer.is_some_and(|offer| old.should_send_object_view(&offer.disclosure));
-    let has_new_withdrawal = withdrawals.iter().any(|withdrawal| !old.has_covering_withdrawal(withdrawal));
-    !has_new_content && !has_new_withdrawal
 }

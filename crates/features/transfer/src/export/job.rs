@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use cresset_api::reading::internal_principal;
 use cresset_federation::{Partner, PartnerLinkKind, Partners, ReceiverKey, ReceivingHub};
-use cresset_gateway::accounts::AccountIndex;
 use cresset_gateway::connector::{
     AccountPin, AccountPinError, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress,
     StepTrigger,
@@ -30,7 +29,7 @@ use super::config::ExportConfig;
 use super::ledger::{ExportLedger, ExportState, SentRosters};
 use super::notices::TransferNotices;
 use super::recovery;
-use super::writer::{ExportDirectory, OutgoingFile, TransferFileWriter};
+use super::writer::{ExportDirectory, OutgoingFile};
 use crate::import::load_partner_members;
 
 /// The section of the configuration, and the `kind` in status and metrics.
@@ -182,7 +181,11 @@ impl ExportJob {
         // Read the membership before the chain of rosters (signed member lists). If a new roster reinstates a hub in
         // between, that hub's objects must not be sent before the roster is.
         let membership = log.membership.snapshot();
-        let (chain, permissions) = self.resolve_chain_and_permissions(key, &mut ledger.state)?;
+        let members = load_partner_members(&self.context.storage, key.receiver.consortium)?;
+        let suspension = members.exclusion_reason(&key.receiver.hub, log.now());
+        let chain = log.membership.chain();
+        let permissions =
+            self.resolve_and_remember_permissions(&chain, &key.receiver, suspension, &mut ledger.state)?;
         self.update_permission_status(&permissions, memory);
 
         let directory = ExportDirectory { path: &self.config.directory, sender: log.me, receiver: key.receiver };
@@ -250,29 +253,6 @@ impl ExportJob {
         Ok(Some(StepProgress::More))
     }
 
-    /// Returns the current roster chain, and what may be sent to the receiver under it.
-    fn resolve_chain_and_permissions(
-        &self,
-        key: &ReceiverKey,
-        state: &mut ExportState,
-    ) -> Result<(RosterChain, ExportPermissions), ConnectorFailure> {
-        let members = load_partner_members(&self.context.storage, key.receiver.consortium)?;
-        let receiver_suspension = members.exclusion_reason(&key.receiver.hub, self.log.now());
-        let chain = self.log.membership.chain();
-        let accounts = self.context.accounts.snapshot();
-
-        let inputs = PermissionInputs {
-            config: &self.config,
-            receiver: &key.receiver,
-            log: &self.log,
-            chain: &chain,
-            accounts: &accounts,
-            receiver_suspension,
-        };
-        let permissions = inputs.resolve_and_remember_permissions(state)?;
-        Ok((chain, permissions))
-    }
-
     /// Whether the log has passed its start-up check. Fails while the records of an earlier attempt are unsigned.
     fn is_log_ready(&self, memory: &TransientExportState) -> Result<bool, Problem> {
         // Until the start-up check passes, the log may still be being recovered from other hubs.
@@ -309,7 +289,9 @@ impl ExportJob {
         let has_rosters = ledger.state.rosters != Some(rosters);
         let has_news = has_rosters || memory.notices.are_unsent || !file.gathered.draft.is_empty();
         let completes_resend = file.gathered.fills.is_some();
-        let is_needed = has_news || completes_resend || is_heartbeat_due(&ledger.state, now);
+        // Now and then a file is due even without content, so that the receiver knows that the link works.
+        let is_heartbeat_due = ledger.state.written.is_none_or(|(_, time)| now.0.abs_diff(time.0) >= HEARTBEAT_S);
+        let is_needed = has_news || completes_resend || is_heartbeat_due;
         if !is_needed {
             return Ok(());
         }
@@ -317,7 +299,7 @@ impl ExportJob {
         // Repeat the notices whenever the rosters are repeated, for a receiver that may have missed files.
         memory.notices.add_to_draft(&mut file.gathered.draft, has_rosters);
         ledger.state.rosters = Some(rosters);
-        TransferFileWriter { log: &self.log }.log_and_write_file(file, ledger, &mut memory.unsigned)?;
+        file.log_and_write(&self.log, ledger, &mut memory.unsigned)?;
         memory.notices.are_unsent = false;
         Ok(())
     }
@@ -347,11 +329,6 @@ impl ExportJob {
         status.sent = totals.sent;
         status.withdrawn = totals.withdrawn;
     }
-}
-
-/// Whether a file is due even without content, so that the receiver knows that the link works.
-fn is_heartbeat_due(state: &ExportState, now: UnixSeconds) -> bool {
-    state.written.is_none_or(|(_, time)| now.0.abs_diff(time.0) >= HEARTBEAT_S)
 }
 
 /// Adds unsent rosters, and periodically the whole chain, because the receiver cannot verify any file without them.
@@ -436,30 +413,26 @@ struct ExportPermissions {
     problem: Option<Problem>,
 }
 
-struct PermissionInputs<'a> {
-    config: &'a ExportConfig,
-    receiver: &'a ReceivingHub,
-    log: &'a LocalLog,
-    chain: &'a RosterChain,
-    accounts: &'a AccountIndex,
-    /// The reason if the receiver's own consortium has suspended or removed it.
-    receiver_suspension: Option<&'a str>,
-}
-
-impl PermissionInputs<'_> {
+impl ExportJob {
     /// Works out what may now be sent to another consortium, from two settings: the receiver's entry in the roster
     /// (our signed member list), which sets the boundary on what may cross, and the local account that reads the
     /// objects. Valid settings are remembered in `state`, so that withdrawals can still be sent if they later
     /// become invalid.
-    fn resolve_and_remember_permissions(&self, state: &mut ExportState) -> Result<ExportPermissions, Problem> {
-        let roster = self.chain.effective();
+    fn resolve_and_remember_permissions(
+        &self,
+        chain: &RosterChain,
+        receiver: &ReceivingHub,
+        receiver_suspension: Option<&str>,
+        state: &mut ExportState,
+    ) -> Result<ExportPermissions, Problem> {
+        let roster = chain.effective();
         let hub = roster.hub(&self.log.me).ok_or_else(|| Problem::new("this hub is not in the roster"))?;
 
         // The link is either a bridge to a partner, or an air gap to an isolated network.
         let link = PartnerLinkKind::for_hub(hub);
 
         // The stored boundary changes only while the roster's entry is valid.
-        let (partner, roster_problem) = match self.find_and_validate_partner(link, state) {
+        let (partner, roster_problem) = match self.find_and_validate_partner(chain, receiver, link, state) {
             Ok(partner) => {
                 state.boundary = Some(choose_boundary(link, partner.as_ref()));
                 (partner, None)
@@ -475,12 +448,14 @@ impl PermissionInputs<'_> {
         // Look up the account's access rights, and decide whether sending must pause.
         let (principal, account_problem) = self.resolve_and_pin_account(state)?;
         let problem = roster_problem.or(account_problem);
-        let paused = self.find_pause_reason(partner.as_ref(), problem.as_ref());
+        let paused = self
+            .find_pause_reason(partner.as_ref(), problem.as_ref())
+            .or_else(|| receiver_suspension.map(str::to_owned));
 
         // Without an enabled account nothing may cross, so all that was sent gets withdrawn.
         Ok(ExportPermissions {
             boundary: if principal.is_some() { boundary } else { TransferBoundary::Closed },
-            principal: principal.unwrap_or_else(unprivileged_principal),
+            principal: principal.unwrap_or_else(|| internal_principal("a transfer", Client::new(ClientKind::Anyone))),
             link,
             partner: partner.map(|partner| partner.name),
             paused,
@@ -488,7 +463,7 @@ impl PermissionInputs<'_> {
         })
     }
 
-    /// Returns the most important reason why only withdrawals may be sent, if there is any.
+    /// Returns the most important reason on our side why only withdrawals may be sent, if there is any.
     fn find_pause_reason(&self, partner: Option<&Partner>, problem: Option<&Problem>) -> Option<String> {
         let ended = partner.filter(|partner| !partner.is_in_force(self.log.now()));
         if let Err(halt) = self.log.check_release_allowed() {
@@ -497,36 +472,35 @@ impl PermissionInputs<'_> {
         if let Some(problem) = problem {
             return Some(problem.message.clone());
         }
-        if let Some(partner) = ended {
-            return Some(format!("the agreement ended at {}", format_utc_time(partner.until.0)));
-        }
-        self.receiver_suspension.map(str::to_owned)
+        ended.map(|partner| format!("the agreement ended at {}", format_utc_time(partner.until.0)))
     }
 
     /// Returns the partner's roster entry. Settings cannot bypass it: an entry that names this hub is required if the hub is a
     /// bridge, if the transfer used to be a bridge transfer, or if the roster lists the receiver's consortium.
     fn find_and_validate_partner(
         &self,
+        chain: &RosterChain,
+        receiver: &ReceivingHub,
         link: PartnerLinkKind,
         state: &ExportState,
     ) -> Result<Option<Partner>, Problem> {
-        if self.receiver.consortium == self.log.consortium {
+        if receiver.consortium == self.log.consortium {
             return Err(Problem::hinted("the key belongs to a hub of this consortium", "use the receiver's key file"));
         }
 
         let hint = "the officers list partners with `cresset-pki roster next --partner`; check `partner`";
         let invalid = |error| Problem::hinted(error, hint);
-        let partners = Partners::from_chain(self.chain).map_err(invalid)?;
+        let partners = Partners::from_chain(chain).map_err(invalid)?;
 
         let is_needed = link == PartnerLinkKind::Bridge || matches!(state.boundary, Some(TransferBoundary::Bridge(_)));
-        let listed = partners.find_by_consortium(&self.receiver.consortium).map(|partner| &partner.name);
+        let listed = partners.find_by_consortium(&receiver.consortium).map(|partner| &partner.name);
         let name = self.config.partner.as_ref().or(is_needed.then_some(&self.config.name)).or(listed);
         let Some(name) = name else { return Ok(None) };
 
-        let partner = Partners::find_usable_entry(self.chain, name, &self.log.me).map_err(invalid)?;
-        if partner.consortium != self.receiver.consortium {
+        let partner = Partners::find_usable_entry(chain, name, &self.log.me).map_err(invalid)?;
+        if partner.consortium != receiver.consortium {
             let message =
-                format!("the key belongs to consortium {}, which is not partner `{name}`", self.receiver.consortium);
+                format!("the key belongs to consortium {}, which is not partner `{name}`", receiver.consortium);
             return Err(Problem::hinted(message, "use the key file of that partner's hub"));
         }
         Ok(Some(partner))
@@ -537,14 +511,13 @@ impl PermissionInputs<'_> {
         &self,
         state: &mut ExportState,
     ) -> Result<(Option<Principal>, Option<Problem>), Problem> {
+        let accounts = self.context.accounts.snapshot();
         let pinned = state.account.clone().map(|(setting, id)| AccountPin { setting, id: Some(id) });
         let mut pin = pinned.unwrap_or_default();
-        let problem =
-            pin.resolve_and_pin(self.accounts, &self.config.account).err().as_ref().map(AccountPinError::problem);
+        let problem = pin.resolve_and_pin(&accounts, &self.config.account).err().as_ref().map(AccountPinError::problem);
         let Some(id) = pin.id else { return Err(problem.unwrap_or_default()) };
 
-        let account =
-            AccountId::parse(&id).and_then(|id| self.accounts.get(&id)).filter(|account| account.is_enabled());
+        let account = AccountId::parse(&id).and_then(|id| accounts.get(&id)).filter(|account| account.is_enabled());
         state.account = Some((pin.setting, id));
 
         let disabled = || {
@@ -560,8 +533,4 @@ impl PermissionInputs<'_> {
 fn choose_boundary(link: PartnerLinkKind, partner: Option<&Partner>) -> TransferBoundary {
     let ceiling = partner.map_or(link.max_allowed_tlp(), |partner| partner.ceiling);
     if link == PartnerLinkKind::Bridge { TransferBoundary::Bridge(ceiling) } else { TransferBoundary::AirGap(ceiling) }
-}
-
-fn unprivileged_principal() -> Principal {
-    internal_principal("a transfer", Client::new(ClientKind::Anyone))
 }

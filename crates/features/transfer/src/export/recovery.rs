@@ -11,7 +11,6 @@ use cresset_hub::log::LocalLog;
 use cresset_protocol::ids::{LeafIndex, LogId};
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::log::record::Opening;
 use cresset_provenance::StoreError;
 
 use super::ledger::{ExportLedger, ExportState, SentWithdrawal, UnrecordedPeriod};
@@ -28,7 +27,9 @@ pub(super) fn replay_log_page_into_ledger(
     directory: &ExportDirectory<'_>,
 ) -> Result<bool, StoreError> {
     // This hub may have had several logs. They are replayed in the roster's order.
-    let own_logs = list_own_logs(local);
+    let membership = local.membership.snapshot();
+    let own_logs =
+        Vec::from_iter(membership.roster.hub(&local.me).into_iter().flat_map(|hub| &hub.logs).map(|log| log.id));
     let first_log = own_logs.first().copied().unwrap_or(local.id);
 
     // Continue where the last call stopped. A log that this store lacks counts as empty.
@@ -54,15 +55,6 @@ pub(super) fn replay_log_page_into_ledger(
     }
     ledger.commit()?;
     Ok(is_done)
-}
-
-/// Lists every generation of this hub's log, in the roster's order.
-fn list_own_logs(local: &LocalLog) -> Vec<LogId> {
-    let membership = local.membership.snapshot();
-    match membership.roster.hub(&local.me) {
-        Some(hub) => Vec::from_iter(hub.logs.iter().map(|log| log.id)),
-        None => Vec::new(),
-    }
 }
 
 /// Schedules a resend of any files that were written after the ledger's backup, and records that period as lost.
@@ -108,8 +100,11 @@ fn replay_logged_transfer_files(
         };
 
         // Skip other kinds of record, other receivers' files, and files up to `accounted`, which the ledger knows.
-        let Some(share) = decode_transfer_share(opening) else { continue };
-        if share.receiver == *receiver && share.number > ledger.state.accounted {
+        if RecordKind::of_share(&opening.share) == Some(RecordKind::Transfer)
+            && let Ok(share) = TransferShare::decode(&opening.share)
+            && share.receiver == *receiver
+            && share.number > ledger.state.accounted
+        {
             replay_file(ledger, local, log, index, &share)?;
         }
     }
@@ -148,9 +143,4 @@ fn replay_file(
         ledger.replace_entry(&uuid, &old, &new);
     }
     Ok(())
-}
-
-fn decode_transfer_share(opening: &Opening) -> Option<TransferShare> {
-    let is_transfer = RecordKind::of_share(&opening.share) == Some(RecordKind::Transfer);
-    if is_transfer { TransferShare::decode(&opening.share).ok() } else { None }
 }

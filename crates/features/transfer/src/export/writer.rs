@@ -34,43 +34,42 @@ pub(super) struct OutgoingFile<'a> {
     pub(super) gathered: CollectedFile,
 }
 
-/// Writes transfer files, and records each in this hub's log.
-pub(super) struct TransferFileWriter<'a> {
-    pub(super) log: &'a LocalLog,
-}
-
-impl TransferFileWriter<'_> {
+impl OutgoingFile<'_> {
     /// Logs, encrypts and writes the next numbered file for another consortium. The ledger (the record of what was
     /// sent) is first committed as if the file had been written and lost. After any failure, the number is
     /// therefore not reused, the file's objects can be withdrawn, and the next file replaces it. The caller commits
     /// the success. If logging fails, `unsigned` is set to the log's size.
-    pub(super) fn log_and_write_file(
-        &self,
-        file: OutgoingFile<'_>,
+    pub(super) fn log_and_write(
+        self,
+        log: &LocalLog,
         ledger: &mut ExportLedger,
         unsigned: &mut TreeSize,
     ) -> Result<(), ConnectorFailure> {
-        let OutgoingFile { key, link, chain, directory, mut checkpoints, gathered } = file;
+        let Self { key, link, chain, directory, mut checkpoints, gathered } = self;
         let CollectedFile { mut draft, objects, withdrawals, bytes, fills, .. } = gathered;
         let number = ledger.state.number + 1;
-        let time = self.log.now();
+        let time = log.now();
 
         // Repeat earlier withdrawals, in case their file was lost. `fills` is the range of files whose resend this
         // file completes.
-        draft.repeat_withdrawals(ledger.select_repeats_and_prune_expired(self.log.confirmed_now())?);
+        draft.repeat_withdrawals(ledger.select_repeats_and_prune_expired(log.confirmed_now())?);
         let header = TransferHeader { to: key, link, roster: &chain.effective(), number, time, fills };
         let closed = draft.finalise_with_log_records(&header).map_err(Problem::new)?;
 
         // Reserve the disk space before the number is used.
-        let partial = reserve_file(directory, number, bytes)?;
+        // Padding adds less than an eighth.
+        let reserved_bytes = bytes + bytes / 8 + FILE_OVERHEAD_BYTES;
+        let partial = directory
+            .preallocate_file(number, reserved_bytes)
+            .map_err(|error| directory.describe_write_error(&error))?;
         let mut on_success = commit_ledger_assuming_file_lost(ledger, number)?;
 
         // The file contains proofs that it was logged, so log it first. If that fails, note the log's size, so that no
         // retry adds more records until these are signed.
         let records = checkpoints.append_and_prove_transfer_records(closed.records()).inspect_err(|_| {
-            *unsigned = self.log.logs().log_size(&self.log.id).unwrap_or_default();
+            *unsigned = log.logs().log_size(&log.id).unwrap_or_default();
         })?;
-        self.write_encrypted_file(&closed, &records, &checkpoints, &on_success, &partial).map_err(
+        write_encrypted_file(log, &closed, &records, &checkpoints, &on_success, &partial).map_err(
             |error| match error {
                 DraftError::Write(error) => directory.describe_write_error(&error),
                 error => Problem::new(error),
@@ -78,69 +77,53 @@ impl TransferFileWriter<'_> {
         )?;
 
         // The rename hands the file over, so this is the last moment to obey an operator's emergency stop.
-        self.check_emergency_stop(number, objects)?;
+        // It holds back objects, but not withdrawals.
+        if let Err(reason) = log.check_release_allowed()
+            && objects > 0
+        {
+            return Err(Problem::new(format!("file {number} was not written: {reason}")).into());
+        }
+
         let length = partial.truncate_sync_and_rename().map_err(|error| directory.describe_write_error(&error))?;
 
         // The file is in place, so the ledger no longer needs to treat it as lost.
         on_success.resends.retain(|files| Some(*files) != fills);
         on_success.written = Some((number, time));
         on_success.logged = records.last().map(|record| (record.log, LeafIndex(record.index.0 + 1)));
-        self.record_sent_checkpoints(&mut on_success, &closed, &checkpoints);
+
+        // Remember which checkpoints the receiver has got with a file: this hub's, and those of its objects'
+        // origins.
+        for (id, stored) in checkpoints.heads() {
+            if *id == log.id || closed.origin_logs().contains(id) {
+                on_success.add_checkpoint(*id, stored.head.size);
+            }
+        }
+
         on_success.totals.add_file(length, objects, withdrawals);
         ledger.state = on_success;
         Ok(())
     }
-
-    /// Fails if an emergency stop has come meanwhile. It holds back objects, but not withdrawals.
-    fn check_emergency_stop(&self, number: u64, objects: usize) -> Result<(), ConnectorFailure> {
-        if let Err(reason) = self.log.check_release_allowed()
-            && objects > 0
-        {
-            return Err(Problem::new(format!("file {number} was not written: {reason}")).into());
-        }
-        Ok(())
-    }
-
-    /// Remembers which checkpoints the receiver has got with a file: this hub's, and those of its objects' origins.
-    fn record_sent_checkpoints(
-        &self,
-        state: &mut ExportState,
-        closed: &ClosedTransfer,
-        checkpoints: &CoveringCheckpoints<'_>,
-    ) {
-        for (log, stored) in checkpoints.heads() {
-            if *log == self.log.id || closed.origin_logs().contains(log) {
-                state.add_checkpoint(*log, stored.head.size);
-            }
-        }
-    }
-
-    fn write_encrypted_file(
-        &self,
-        closed: &ClosedTransfer,
-        records: &[LoggedLeaf],
-        checkpoints: &CoveringCheckpoints<'_>,
-        state: &ExportState,
-        partial: &PartialTransferFile,
-    ) -> Result<(), DraftError> {
-        let mut trees = Vec::new();
-        for log in checkpoints.heads().keys() {
-            trees.push(self.log.logs().tree(log).map_err(|_| DraftError::Log(*log))?);
-        }
-        let logs = checkpoints.heads().iter().zip(&trees).map(|((log, stored), tree)| LogState {
-            log: *log,
-            note: stored.note.clone(),
-            nodes: tree,
-            earlier: state.checkpoints.get(log).map(Vec::as_slice).unwrap_or_default(),
-        });
-        closed.write_encrypted(records, &Vec::from_iter(logs), BufWriter::new(&partial.file))
-    }
 }
 
-/// Reserves disk space for a file with `bytes` of content. Padding adds less than an eighth.
-fn reserve_file(directory: &ExportDirectory<'_>, number: u64, bytes: u64) -> Result<PartialTransferFile, Problem> {
-    let reserved_bytes = bytes + bytes / 8 + FILE_OVERHEAD_BYTES;
-    directory.preallocate_file(number, reserved_bytes).map_err(|error| directory.describe_write_error(&error))
+fn write_encrypted_file(
+    local: &LocalLog,
+    closed: &ClosedTransfer,
+    records: &[LoggedLeaf],
+    checkpoints: &CoveringCheckpoints<'_>,
+    state: &ExportState,
+    partial: &PartialTransferFile,
+) -> Result<(), DraftError> {
+    let mut trees = Vec::new();
+    for log in checkpoints.heads().keys() {
+        trees.push(local.logs().tree(log).map_err(|_| DraftError::Log(*log))?);
+    }
+    let logs = checkpoints.heads().iter().zip(&trees).map(|((log, stored), tree)| LogState {
+        log: *log,
+        note: stored.note.clone(),
+        nodes: tree,
+        earlier: state.checkpoints.get(log).map(Vec::as_slice).unwrap_or_default(),
+    });
+    closed.write_encrypted(records, &Vec::from_iter(logs), BufWriter::new(&partial.file))
 }
 
 /// Commits the ledger as if file `number` had been written and lost. Returns the state without that loss.

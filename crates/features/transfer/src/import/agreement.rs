@@ -36,20 +36,15 @@ impl ImportAgreement {
             && let Some(listed) = partners.find_by_name(name)
             && !PartnerStore::new(storage, listed.consortium).load_state()?.senders.is_empty()
         {
-            return Self::for_replaced_hub(chain, listed, me);
+            let partner = Partner { hub: me, ..listed.clone() };
+            partner.check(chain.effective().body()).map_err(|error| {
+                ServiceError::usage_error(error)
+                    .with_hint("a replaced hub accepts withdrawals only while it is active and keeps its role")
+            })?;
+            return Ok(Self { partner, is_replaced: true });
         }
 
         Err(ServiceError::usage_error(error)
             .with_hint("officers list a partner with `cresset-pki roster next --partner`"))
-    }
-
-    /// Creates the agreement under which a replaced hub still accepts the partner's withdrawals.
-    fn for_replaced_hub(chain: &RosterChain, listed: &Partner, me: HubId) -> Result<Self, ServiceError> {
-        let partner = Partner { hub: me, ..listed.clone() };
-        partner.check(chain.effective().body()).map_err(|error| {
-            ServiceError::usage_error(error)
-                .with_hint("a replaced hub accepts withdrawals only while it is active and keeps its role")
-        })?;
-        Ok(Self { partner, is_replaced: true })
     }
 }

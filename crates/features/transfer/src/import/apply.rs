@@ -78,7 +78,12 @@ impl Importer<'_> {
         sender: &mut SenderState,
     ) -> Result<ImportChanges<'static>, ServiceError> {
         if self.agreement.is_replaced && !file.objects.is_empty() {
-            convert_objects_to_withdrawals(file, sender);
+            // A replaced hub imports no objects. Withdraw its copies, as the new versions may have
+            // stricter markings.
+            for object in file.objects.drain(..) {
+                file.withdrawals.push(Withdrawal::new(object.share.uuid, object.share.version, Class::Error));
+            }
+            sender.left_out_from = Some(sender.left_out_from.unwrap_or(file.number).min(file.number));
         }
 
         // Files can arrive out of order, and an older one must not undo a newer one.
@@ -223,10 +228,7 @@ impl Importer<'_> {
         }
 
         // The operator may have named a sharing group for the partner's TLP:AMBER content.
-        let amber_to = match self.amber_to {
-            Some(setting) => Some(self.resolve_group(setting)?),
-            None => None,
-        };
+        let amber_to = self.amber_to.map(|setting| self.resolve_group(setting)).transpose()?;
 
         // Our other hubs need the partner's rosters (signed member lists) to verify where the objects come from, unless
         // all the objects are barred anyway.
@@ -271,20 +273,24 @@ impl Importer<'_> {
 
         // Return before the skipped objects are recorded, because the retry would record them again.
         if let Some(cause) = retry_cause {
-            return Err(retryable_error_from_cause(&cause));
+            return Err(match split_hint(&cause) {
+                (message, Some(hint)) => ServiceError::retryable_error(message).with_hint(hint),
+                (message, None) => ServiceError::retryable_error(message),
+            });
         }
         for (uuid, cause) in skipped {
-            self.record_skipped_object(state, SkippedObject { uuid: uuid.hyphenated(), file: file_number, cause });
+            let uuid = uuid.hyphenated();
+            tracing::warn!(
+                partner = self.agreement.partner.name,
+                file = file_number,
+                uuid,
+                cause,
+                "skipped an object in a transfer file"
+            );
+            state.totals.skipped += 1;
+            push_evicting_oldest(&mut state.skipped, SkippedObject { uuid, file: file_number, cause }, SKIPPED_MAX);
         }
         Ok(())
-    }
-
-    fn record_skipped_object(&self, state: &mut PartnerImportState, object: SkippedObject) {
-        let partner = self.agreement.partner.name.as_str();
-        let SkippedObject { uuid, file, cause } = &object;
-        tracing::warn!(partner, file, uuid, cause, "skipped an object in a transfer file");
-        state.totals.skipped += 1;
-        push_evicting_oldest(&mut state.skipped, object, SKIPPED_MAX);
     }
 
     fn resolve_group(&self, setting: &str) -> Result<GroupId, ServiceError> {
@@ -301,22 +307,6 @@ impl Importer<'_> {
             )),
         }
     }
-}
-
-/// Turns a cause, which may end in a hint, into an error after which the file is tried again.
-fn retryable_error_from_cause(cause: &str) -> ServiceError {
-    match split_hint(cause) {
-        (message, Some(hint)) => ServiceError::retryable_error(message).with_hint(hint),
-        (message, None) => ServiceError::retryable_error(message),
-    }
-}
-
-/// For a replaced hub, which imports no objects: withdraws its copies, as the new versions may have stricter markings.
-fn convert_objects_to_withdrawals(file: &mut Transfer, sender: &mut SenderState) {
-    for object in file.objects.drain(..) {
-        file.withdrawals.push(Withdrawal::new(object.share.uuid, object.share.version, Class::Error));
-    }
-    sender.left_out_from = Some(sender.left_out_from.unwrap_or(file.number).min(file.number));
 }
 
 /// Resolves digest-only withdrawals of known objects, and drops objects that a later file has withdrawn by digest. Returns the rows

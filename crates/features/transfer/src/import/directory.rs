@@ -1,7 +1,7 @@
 //! The directory in which a partner's files arrive. It is shared, so only regular files with known suffixes are touched.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -28,12 +28,6 @@ pub(super) struct ImportDirectory {
 /// Changes when a file is written to or replaced.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct FileChangeStamp([i128; 4]);
-
-impl FileChangeStamp {
-    fn from_metadata(file: &Metadata) -> Self {
-        Self([file.ino().into(), file.len().into(), file.mtime().into(), file.mtime_nsec().into()])
-    }
-}
 
 struct WaitingFile {
     stamp: FileChangeStamp,
@@ -79,7 +73,13 @@ impl ImportDirectory {
         // Rebuild the list of waiting files, so that those that have disappeared are forgotten.
         let mut previously_waiting = std::mem::take(&mut self.waiting);
         for entry in fs::read_dir(&self.path)? {
-            let Some((name, stamp)) = regular_file_name_and_stamp(&entry?) else { continue };
+            let entry = entry?;
+            let Ok(name) = entry.file_name().into_string() else { continue };
+
+            // `metadata` does not follow symlinks, and fails if the file has disappeared.
+            let Some(file) = entry.metadata().ok().filter(fs::Metadata::is_file) else { continue };
+            let stamp =
+                FileChangeStamp([file.ino().into(), file.len().into(), file.mtime().into(), file.mtime_nsec().into()]);
 
             if name.strip_suffix(SET_ASIDE).is_some_and(is_importable_file_name) {
                 if is_kept(&name) {
@@ -161,14 +161,6 @@ impl ImportDirectory {
     pub(super) fn problems(&self) -> impl Iterator<Item = (&String, &Problem)> {
         self.waiting.iter().filter_map(|(name, waiting)| Some((name, waiting.problem.as_ref()?)))
     }
-}
-
-/// Returns an entry's name and change stamp, if it is a regular file whose name is valid UTF-8.
-fn regular_file_name_and_stamp(entry: &fs::DirEntry) -> Option<(String, FileChangeStamp)> {
-    let name = entry.file_name().into_string().ok()?;
-    // `metadata` does not follow symlinks, and fails if the file has disappeared.
-    let metadata = entry.metadata().ok()?;
-    metadata.is_file().then(|| (name, FileChangeStamp::from_metadata(&metadata)))
 }
 
 #[cfg(test)]

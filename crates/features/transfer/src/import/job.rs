@@ -4,9 +4,7 @@ use std::io::{self, BufReader};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_federation::{
-    CachingVerifier, FileError, FileErrorKind, ImportContext, PartnerLogHeads, ReceiverKeyPair, Transfer, verify,
-};
+use cresset_federation::{CachingVerifier, FileError, FileErrorKind, ImportContext, ReceiverKeyPair, Transfer, verify};
 use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
 };
@@ -17,7 +15,7 @@ use cresset_hub::imports::ImportService;
 use cresset_hub::log::LocalLog;
 use cresset_hub::startup::HubServices;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
-use cresset_protocol::ids::{ConsortiumId, LogId, RosterVersion, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, RosterVersion, UnixSeconds};
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::membership::{RosterChain, RosterFile};
 use cresset_tasks::block_in_place;
@@ -68,16 +66,6 @@ pub(super) struct ImportWorkState {
     pub(super) chain: Option<RosterChain>,
     /// The local roster version, whether this hub may release, and whether the sender is suspended. A change retries blocked files.
     retry_conditions: (RosterVersion, bool, bool),
-}
-
-impl ImportWorkState {
-    /// Caches the partner's chain of rosters (signed member lists), because loading it verifies every signature.
-    fn load_chain_unless_cached(&mut self, store: &PartnerStore) -> Result<(), ServiceError> {
-        if self.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != store.partner) {
-            self.chain = store.load_chain()?;
-        }
-        Ok(())
-    }
 }
 
 pub(crate) struct ImportConnector {
@@ -132,7 +120,15 @@ impl ImportJob {
         let now = self.hub.now().0;
         let membership = self.hub.membership();
         self.update_status(&store, &state, work)?;
-        self.retry_if_conditions_changed(work, membership.roster.version());
+
+        // Retry blocked files after a new roster, or a change of the emergency stop or the sender's suspension.
+        let may_release = self.log.check_release_allowed().is_ok();
+        let is_sender_suspended = self.status.lock().paused.is_some();
+        let conditions = (membership.roster.version(), may_release, is_sender_suspended);
+        if work.retry_conditions != conditions {
+            work.retry_conditions = conditions;
+            work.directory.mark_blocked_files_due();
+        }
 
         let listing = self.list_and_prune_files(&mut work.directory, &store, &mut state, now)?;
         self.update_status(&store, &state, work)?;
@@ -143,17 +139,6 @@ impl ImportJob {
             return Ok(StepProgress::Idle);
         }
         self.import_due_files(work, &store, &agreement, listing, stop)
-    }
-
-    /// Retries blocked files after a new roster, or a change of the emergency stop or the sender's suspension.
-    fn retry_if_conditions_changed(&self, work: &mut ImportWorkState, roster: RosterVersion) {
-        let may_release = self.log.check_release_allowed().is_ok();
-        let is_sender_suspended = self.status.lock().paused.is_some();
-        let conditions = (roster, may_release, is_sender_suspended);
-        if work.retry_conditions != conditions {
-            work.retry_conditions = conditions;
-            work.directory.mark_blocked_files_due();
-        }
     }
 
     /// Imports, in order, the files in a partner consortium's incoming directory that are due for an attempt.
@@ -228,7 +213,11 @@ impl ImportJob {
         key: &ReceiverKeyPair,
         (name, stamp): (&str, FileChangeStamp),
     ) -> Result<bool, ServiceError> {
-        work.load_chain_unless_cached(store)?;
+        // Cache the partner's chain of rosters (signed member lists), because loading it verifies every
+        // signature.
+        if work.chain.as_ref().is_none_or(|chain| chain.founding().consortium() != store.partner) {
+            work.chain = store.load_chain()?;
+        }
 
         // Decrypt the file, and verify it against those rosters and the last signed states (heads) of their logs.
         let partner = &agreement.partner;
@@ -250,29 +239,19 @@ impl ImportJob {
             // The partner has signed two conflicting histories of a log. Recording that stops the import, and the file
             // is kept as evidence.
             Err(FileError::TwoHistories { log, origin, size }) => {
-                let root = format_last_checkpoint_root_hash(&heads, &log);
+                let known_head = heads.all().iter().find(|head| head.log == log);
+                let root = known_head.map(|head| head.root.to_string()).unwrap_or_default();
                 let log = log.to_string();
                 let file = format!("{name}{EVIDENCE}");
-                let fork = PartnerLogFork { origin, log, size: size.0, root, file, time: now.0, resumed: None };
-                return self.record_fork_and_keep_evidence(work, store, name, fork);
+                let fork =
+                    PartnerLogFork { origin, log, size: size.0, root, file: file.clone(), time: now.0, resumed: None };
+                return self.save_state_and_rename_file(work, store, (name, &file), |state| {
+                    push_evicting_oldest(&mut state.forks, fork, LISTED_MAX)
+                });
             }
             Err(error) => self.classify_file_error(store, error)?,
         };
         self.schedule_retry_or_reject(work, store, (name, stamp), problem, max_wait, now)
-    }
-
-    /// Records a fork of the partner's log, and renames the file `name`, which revealed it, to keep it as evidence.
-    fn record_fork_and_keep_evidence(
-        &self,
-        work: &mut ImportWorkState,
-        store: &PartnerStore,
-        name: &str,
-        fork: PartnerLogFork,
-    ) -> Result<bool, ServiceError> {
-        let evidence_name = fork.file.clone();
-        self.save_state_and_rename_file(work, store, (name, &evidence_name), |state| {
-            push_evicting_oldest(&mut state.forks, fork, LISTED_MAX)
-        })
     }
 
     /// Schedules another attempt at a failed file, or sets it aside after `max_wait` seconds. Returns whether it has
@@ -299,7 +278,15 @@ impl ImportJob {
             cause = problem.message,
             "a transfer file is set aside"
         );
-        self.reject_file(work, store, name, problem, now)
+
+        // Set the file aside. It leaves the backlog only if it can be renamed.
+        let file = format!("{name}{SET_ASIDE}");
+        let refusal =
+            RejectedFile { file: file.clone(), time: Some(now.0), cause: problem.message, hint: problem.hint };
+        self.save_state_and_rename_file(work, store, (name, &file), |state| {
+            state.set_aside.retain(|earlier| earlier.file != file);
+            push_evicting_oldest(&mut state.set_aside, refusal, SET_ASIDE_MAX);
+        })
     }
 
     fn apply_and_delete_file(
@@ -336,24 +323,6 @@ impl ImportJob {
             _ => SETTLE_S,
         };
         Ok((error.problem(), max_wait))
-    }
-
-    /// Sets a file aside, and returns whether it could be renamed.
-    fn reject_file(
-        &self,
-        work: &mut ImportWorkState,
-        store: &PartnerStore,
-        name: &str,
-        problem: Problem,
-        now: UnixSeconds,
-    ) -> Result<bool, ServiceError> {
-        let file = format!("{name}{SET_ASIDE}");
-        let refusal =
-            RejectedFile { file: file.clone(), time: Some(now.0), cause: problem.message, hint: problem.hint };
-        self.save_state_and_rename_file(work, store, (name, &file), |state| {
-            state.set_aside.retain(|earlier| earlier.file != file);
-            push_evicting_oldest(&mut state.set_aside, refusal, SET_ASIDE_MAX);
-        })
     }
 
     /// Records the reason and then renames the file. After a crash in between, the file is checked again.
@@ -400,7 +369,9 @@ impl ImportJob {
         state: &PartnerImportState,
         work: &ImportWorkState,
     ) -> Result<(), ServiceError> {
-        let paused = self.find_pause_reason(store, state)?;
+        let members = store.load_members()?;
+        let newest_sender = state.senders.iter().max_by_key(|(_, sender)| sender.numbering.latest);
+        let paused = newest_sender.and_then(|(hub, _)| members.exclusion_reason(&hub.parse().ok()?, self.hub.now()));
 
         // Measure the silence since the last import, or else since start-up. A `warn_after` of 0 turns the warning
         // off.
@@ -418,25 +389,13 @@ impl ImportJob {
             set_aside: state.set_aside.clone(),
             skipped: state.skipped.clone(),
             forks: state.forks.clone(),
-            paused,
+            paused: paused.map(str::to_owned),
             ..ImportStatus::default()
         };
 
         self.handle.set_item_problem(status.most_severe_warning());
         *self.status.lock() = status;
         Ok(())
-    }
-
-    /// Says why the import is paused, if the partner excludes the hub that has sent the latest file.
-    fn find_pause_reason(
-        &self,
-        store: &PartnerStore,
-        state: &PartnerImportState,
-    ) -> Result<Option<String>, ServiceError> {
-        let members = store.load_members()?;
-        let newest_sender = state.senders.iter().max_by_key(|(_, sender)| sender.numbering.latest);
-        let paused = newest_sender.and_then(|(hub, _)| members.exclusion_reason(&hub.parse().ok()?, self.hub.now()));
-        Ok(paused.map(str::to_owned))
     }
 
     fn describe_missing_files(&self, sender: &SenderState) -> Option<MissingFiles> {
@@ -530,12 +489,6 @@ impl ImportJob {
         ServiceError::integrity_error(format!("not a valid roster or suspension of `{}`: {error}", self.config.partner))
             .with_hint("get the partner's newest roster file from its officers, and import that before a suspension")
     }
-}
-
-/// Formats the root hash of the last known checkpoint of `log`. The text is empty if there is none.
-fn format_last_checkpoint_root_hash(heads: &PartnerLogHeads, log: &LogId) -> String {
-    let known_head = heads.all().iter().find(|head| head.log == *log);
-    known_head.map(|head| head.root.to_string()).unwrap_or_default()
 }
 
 /// Lists the first files that wait for another attempt, each with its problem.

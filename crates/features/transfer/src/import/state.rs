@@ -24,8 +24,6 @@ use serde::{Deserialize, Serialize};
 use super::history::{FileNumbering, ObjectImportHistory, PublicationState};
 use super::status::{ImportTotals, PartnerLogFork, RejectedFile, SkippedObject};
 
-
-
 const STATE: &str = "state";
 const HEADS: &str = "heads";
 const CHAIN: &str = "chain";
@@ -226,7 +224,14 @@ impl PartnerMembers {
         self.roster = Some((newest.version(), newest.digest()));
 
         // Start from the stored suspensions that are still valid. Try every new one; `and` keeps the first error.
-        let mut suspensions = self.reverify_stored_suspensions(chain);
+        let mut suspensions = Suspensions::new();
+        for stored in &self.statements {
+            // The suspension's time was checked on arrival, but the officer who signed it may have been replaced since.
+            if let Err(error) = verify_and_add_suspension(&mut suspensions, stored, chain, UnixSeconds(u64::MAX)) {
+                tracing::info!(%error, "a partner's suspension is no longer valid");
+            }
+        }
+
         let mut outcome = Ok(());
         for statement in statements.iter().filter(|statement| !self.statements.contains(statement)) {
             outcome = outcome.and(verify_and_add_suspension(&mut suspensions, statement, chain, now));
@@ -235,20 +240,9 @@ impl PartnerMembers {
         // Forget old suspensions, and derive the exclusions from the rest.
         suspensions.retain(|stored| now.0.saturating_sub(stored.body().issued.0) < SUSPENSION_INTERVAL_SECONDS);
         self.statements = suspensions.iter().map(|stored| stored.signed().clone()).collect();
-        self.exclusions = derive_exclusions(chain, &suspensions);
+        self.exclusions = list_roster_exclusions(chain);
+        self.exclusions.extend(list_suspension_periods(chain, &suspensions));
         outcome
-    }
-
-    /// Returns the stored suspensions that are still valid under this roster chain.
-    fn reverify_stored_suspensions(&self, chain: &RosterChain) -> Suspensions {
-        let mut suspensions = Suspensions::new();
-        for stored in &self.statements {
-            // The suspension's time was checked on arrival, but the officer who signed it may have been replaced since.
-            if let Err(error) = verify_and_add_suspension(&mut suspensions, stored, chain, UnixSeconds(u64::MAX)) {
-                tracing::info!(%error, "a partner's suspension is no longer valid");
-            }
-        }
-        suspensions
     }
 }
 
@@ -260,13 +254,6 @@ fn verify_and_add_suspension(
     now: UnixSeconds,
 ) -> Result<(), SuspensionError> {
     suspensions.accept(statement.verify(chain, now, &Verifier)?).map(drop)
-}
-
-/// Lists the periods in which a partner's hubs are excluded, by its roster or by an officer's suspension.
-fn derive_exclusions(chain: &RosterChain, suspensions: &Suspensions) -> Vec<HubExclusion> {
-    let mut exclusions = list_roster_exclusions(chain);
-    exclusions.extend(list_suspension_periods(chain, suspensions));
-    exclusions
 }
 
 /// Lists the hubs that the roster excludes. That has no end: only a new roster can change it.

@@ -189,7 +189,12 @@ impl ImportStatus {
         }
 
         if self.silent {
-            return Some(self.describe_silence());
+            let since = match self.last_imported {
+                Some(imported_at) => format!("since {}", format_utc_time(imported_at)),
+                None => "yet".to_owned(),
+            };
+            let hint = "check the program that moves the files, and `cresset transfer status` at the sender";
+            return Some(Problem::hinted(format!("no file has arrived {since}"), hint));
         }
 
         if let Some(file) = self.set_aside.last() {
@@ -200,15 +205,5 @@ impl ImportStatus {
         let hint = format!("ask the operator of {} to run `{}`", missing.sender, missing.resend);
         let files = if missing.files == 1 { "1 file is".to_owned() } else { format!("{} files are", missing.files) };
         Some(Problem::hinted(format!("{files} missing"), hint))
-    }
-
-    /// Says since when no file has arrived, and what to check.
-    fn describe_silence(&self) -> Problem {
-        let since = match self.last_imported {
-            Some(imported_at) => format!("since {}", format_utc_time(imported_at)),
-            None => "yet".to_owned(),
-        };
-        let hint = "check the program that moves the files, and `cresset transfer status` at the sender";
-        Problem::hinted(format!("no file has arrived {since}"), hint)
     }
 }
