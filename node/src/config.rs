@@ -448,19 +448,6 @@ fn resolve_profile_path(keys: &mut KeyStoreConfig, base: &Path) {
     }
 }
 
-/// Adds the paths in a key store's configuration to `paths`.
-fn collect_key_store_paths<'c>(keys: &'c mut KeyStoreConfig, paths: &mut Vec<&'c mut PathBuf>) {
-    match keys {
-        KeyStoreConfig::File(files) => paths.push(&mut files.directory),
-        KeyStoreConfig::Pkcs11(token) => {
-            paths.extend(&mut token.software_keys);
-            if let PinSource::File(pin) = &mut token.pin {
-                paths.push(&mut pin.path);
-            }
-        }
-    }
-}
-
 /// Returns mutable references to the paths of files and directories in all sections of the configuration, so that
 /// the caller can resolve the relative ones in a single loop. A new setting that holds a path must be added here.
 fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
@@ -470,7 +457,15 @@ fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
 
     // The current and the former key store.
     for keys in std::iter::once(&mut hub.keys).chain(&mut hub.former_keys) {
-        collect_key_store_paths(keys, &mut paths);
+        match keys {
+            KeyStoreConfig::File(files) => paths.push(&mut files.directory),
+            KeyStoreConfig::Pkcs11(token) => {
+                paths.extend(&mut token.software_keys);
+                if let PinSource::File(pin) = &mut token.pin {
+                    paths.push(&mut pin.path);
+                }
+            }
+        }
     }
 
     // Settings that may be absent. Those that are set are added at the end.

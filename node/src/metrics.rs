@@ -22,7 +22,9 @@ const DISK_TROUBLES: [&str; 3] = ["full", "damaged", "refused"];
 /// Renders all metrics of a running hub in the OpenMetrics text format.
 pub(crate) fn render(figures: &HubMetricsSnapshot) -> Result<String, fmt::Error> {
     let mut registry = Registry::with_prefix("cresset");
-    register_unlabelled_gauges(&mut registry, figures);
+    register_replication_gauges(&mut registry, figures);
+    register_queue_gauges(&mut registry, figures);
+    register_health_gauges(&mut registry, figures);
     register_throughput_metrics(&mut registry, figures);
     register_peer_gauges(&mut registry, figures);
     register_peer_log_gauges(&mut registry, figures);
@@ -118,13 +120,6 @@ fn register_failure_metrics(registry: &mut Registry, figures: &HubMetricsSnapsho
         trouble.get_or_create(&vec![("reason", reason.into())]).set(i64::from(is_present));
     }
     registry.register("disk_trouble", "Whether the disk is full, holds damaged files, or refuses writes", trouble);
-}
-
-/// Registers the gauges that have no labels.
-fn register_unlabelled_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {
-    register_replication_gauges(registry, figures);
-    register_queue_gauges(registry, figures);
-    register_health_gauges(registry, figures);
 }
 
 fn register_replication_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) {

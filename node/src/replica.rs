@@ -52,21 +52,6 @@ struct PendingReloads {
     changed: Notify,
 }
 
-impl PendingReloads {
-    /// Returns flags that each change in the database sets, for [`ReplicaView::refresh`] to act on.
-    fn subscribe(replica: &Replica) -> Arc<Self> {
-        let pending = Arc::new(Self { anything: true.into(), ..Self::default() });
-        let flags = pending.clone();
-        replica.on_change(move |changes| {
-            flags.files.fetch_or(changes.files, Ordering::SeqCst);
-            flags.drafts.fetch_or(changes.drafts, Ordering::SeqCst);
-            flags.anything.store(true, Ordering::SeqCst);
-            flags.changed.notify_one();
-        });
-        pending
-    }
-}
-
 impl ReplicaView {
     /// Opens a read-only view of the hub, for an additional process that serves requests while the main process
     /// writes to the same PostgreSQL database. Objects are read for each request, but accounts, rules and the like
@@ -79,7 +64,14 @@ impl ReplicaView {
         let replica = postgres.follow(ReadFrom::Standby)?;
 
         // Subscribe before loading, so that no change in between is missed.
-        let pending = PendingReloads::subscribe(&replica);
+        let pending = Arc::new(PendingReloads { anything: true.into(), ..PendingReloads::default() });
+        let flags = pending.clone();
+        replica.on_change(move |changes| {
+            flags.files.fetch_or(changes.files, Ordering::SeqCst);
+            flags.drafts.fetch_or(changes.drafts, Ordering::SeqCst);
+            flags.anything.store(true, Ordering::SeqCst);
+            flags.changed.notify_one();
+        });
 
         // Remember the membership files as they are now, to notice later when the whole view is outdated.
         let membership = read_membership_files(&replica)?;

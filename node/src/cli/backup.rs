@@ -131,7 +131,11 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
     let restored = staged.commit()?;
     warnings.extend(list_restore_warnings(&restored, &config.hub.data_dir));
     warnings.extend(describe_noted_source_damage(&directory, &name));
-    warnings.extend(restore_attachments(config, &directory));
+    if let Err(error) = cresset_attachments::backup::restore(&directory, &config.attachments_dir()) {
+        let cause = error.with_causes();
+        let target = config.attachments_dir().display().to_string();
+        warnings.push(format!("not all attachments are restored: {cause}; copy the rest of attachments/ to {target}"));
+    }
     if let Err(error) = record_restore(data_dir.fence_dir(), system_clock()(), restored.manifest.created) {
         warnings.push(format!("audit reports will not show this restore; tell your auditor: {error}"));
     }
@@ -166,14 +170,6 @@ fn determine_consortium(data_dir: &DataDir, arguments: &RestoreArguments) -> Res
     }
 }
 
-/// Restores the attachments, and returns a warning if that fails.
-fn restore_attachments(config: &Config, backups: &Path) -> Option<String> {
-    let error = cresset_attachments::backup::restore(backups, &config.attachments_dir()).err()?;
-    let cause = error.with_causes();
-    let target = config.attachments_dir().display().to_string();
-    Some(format!("not all attachments are restored: {cause}; copy the rest of attachments/ to {target}"))
-}
-
 /// Migrates the restored store to PostgreSQL, releases the lease, and deletes the local copy.
 fn move_into_postgres(hub: &HubConfig, lease: &Lease) -> Result<(), NodeError> {
     migrate::migrate_hub(hub, lease, MigrationTarget::Postgres)?;
@@ -201,7 +197,15 @@ fn restore_keys_and_security_state(
     let newest = backups.join(newest_name);
     let mut warnings = restore_journal(hub, backups, &newest)?;
 
-    restore_software_keys(data_dir, staged, &mut warnings)?;
+    let backup_keys = SoftwareKeys::from_backup(|name| staged.folder(name));
+    if let Some(keys) = backup_keys.take_snapshot(staged.manifest().created)? {
+        if !data_dir.software_keys().has_directories_for(&keys) {
+            let warning = "the backup has wrapped keys for which the configuration names no `software_keys`; \
+                       they are not restored";
+            warnings.push(warning.into());
+        }
+        data_dir.software_keys().restore(&keys)?;
+    }
 
     // Accounts that were disabled between this backup and the newest stay disabled.
     let accounts = StateDirectory::from(&newest.join("national"));
@@ -242,24 +246,6 @@ fn restore_journal(hub: &HubConfig, backups: &Path, newest: &Path) -> Result<Vec
         warnings.push(UNCONFIRMED_RESTORE.to_owned());
     }
     Ok(warnings)
-}
-
-/// Restores the backup's wrapped keys, with a warning if the configuration has no place for some.
-fn restore_software_keys(
-    data_dir: &DataDir,
-    staged: &StagedRestore,
-    warnings: &mut Vec<String>,
-) -> Result<(), NodeError> {
-    let backup_keys = SoftwareKeys::from_backup(|name| staged.folder(name));
-    let Some(keys) = backup_keys.take_snapshot(staged.manifest().created)? else { return Ok(()) };
-
-    if !data_dir.software_keys().has_directories_for(&keys) {
-        let warning = "the backup has wrapped keys for which the configuration names no `software_keys`; \
-                       they are not restored";
-        warnings.push(warning.into());
-    }
-    data_dir.software_keys().restore(&keys)?;
-    Ok(())
 }
 
 fn has_fence_file(hub: &HubConfig) -> bool {

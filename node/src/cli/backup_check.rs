@@ -223,15 +223,14 @@ fn render_report(report: &VerificationReport) -> String {
         table.add_row(["FAIL", "all backups", fault]);
     }
 
-    format!("{}\n{}\n{}\n", table.render(), describe_opening(report.opened.as_ref()), describe_verdict(report))
-}
-
-fn describe_opening(opened: Option<&OpenedBackup>) -> String {
-    let Some(OpenedBackup { name, objects, unreadable }) = opened else {
-        return "Only digests were checked. With --token or --recovery-key, the newest whole backup is decrypted too."
-            .to_owned();
+    let opening = match &report.opened {
+        Some(OpenedBackup { name, objects, unreadable }) => {
+            format!("Objects in {}: {objects} decrypted, {unreadable} unreadable.", escape_untrusted(name))
+        }
+        None => "Only digests were checked. With --token or --recovery-key, the newest whole backup is decrypted too."
+            .to_owned(),
     };
-    format!("Objects in {}: {objects} decrypted, {unreadable} unreadable.", escape_untrusted(name))
+    format!("{}\n{opening}\n{}\n", table.render(), describe_verdict(report))
 }
 
 fn describe_verdict(report: &VerificationReport) -> String {

@@ -47,10 +47,19 @@ pub(crate) fn validate_and_print_config(path: &Path, output: Output) -> NodeComm
 
     // Collect the settings to print, validating the storage and data lake sections on the way.
     let mut settings = list_settings(&config, &detectors, &routing);
-    settings.extend(check_and_list_storage_settings(&config)?);
+    let databases = crate::storage::check_and_describe_databases(&config.hub)?;
+    let backend = if databases.is_empty() { "embedded" } else { "postgres" };
+    settings.push(("storage.backend", backend.to_owned()));
+    settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases));
 
     cresset_lake::check_config(&config.lake).map_err(ConfigError::from)?;
-    settings.extend(list_optional_services(&config));
+
+    settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
+    settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.describe_destination()))));
+    if let Some(matching) = &config.matching {
+        settings.push(("matching", format!("answers up to {} values a day for each hub", matching.per_day)));
+    }
+    settings.extend(config.timestamps.iter().map(|authority| ("timestamps", redact_url(&authority.url))));
 
     // Collect the warnings. The two `list_and_check` calls also add their sections to `settings`.
     let mut warnings = list_subject_claim_warnings(&config);
@@ -70,28 +79,6 @@ pub(crate) fn validate_and_print_config(path: &Path, output: Output) -> NodeComm
     let report = ConfigCheckReport { config: path.display().to_string(), settings, warnings };
     output.print(&report, format_report);
     Ok(ExitCode::Ok)
-}
-
-/// Checks the configured databases, and returns the storage settings to show.
-fn check_and_list_storage_settings(config: &Config) -> Result<Vec<(&'static str, String)>, NodeError> {
-    let databases = crate::storage::check_and_describe_databases(&config.hub)?;
-    let backend = if databases.is_empty() { "embedded" } else { "postgres" };
-
-    let mut settings = vec![("storage.backend", backend.to_owned())];
-    settings.extend(["storage.database", "storage.key_database"].into_iter().zip(databases));
-    Ok(settings)
-}
-
-/// Lists the configured data lakes, SIEMs, private matching and time-stamp authorities.
-fn list_optional_services(config: &Config) -> Vec<(&'static str, String)> {
-    let mut settings = Vec::new();
-    settings.extend(config.lake.iter().map(|lake| ("lake", format!("{}: {}", lake.name, lake.location()))));
-    settings.extend(config.siem.iter().map(|siem| ("siem", format!("{}: {}", siem.name, siem.describe_destination()))));
-    if let Some(matching) = &config.matching {
-        settings.push(("matching", format!("answers up to {} values a day for each hub", matching.per_day)));
-    }
-    settings.extend(config.timestamps.iter().map(|authority| ("timestamps", redact_url(&authority.url))));
-    settings
 }
 
 fn format_report(report: &ConfigCheckReport) -> String {

@@ -43,7 +43,12 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
 
     // The daemon and its stored data.
     let mut checks = vec![environment::check_daemon(&daemon)];
-    checks.extend(check_stored_data(&config, status));
+    checks.extend(status.and_then(environment::check_disk_fault));
+    checks.extend(stored::check_storage(&config));
+    checks.extend(stored::check_backups(&config, status));
+    checks.extend(environment::check_data_keys(&config, status));
+    checks.extend(status.and_then(environment::check_pending_contributions));
+    checks.extend(status.and_then(environment::check_attachments));
 
     // The device that holds the keys (token), the hub's membership, and whatever is about to expire.
     checks.extend(token::check_key_store(&config, &data_dir));
@@ -95,18 +100,6 @@ fn check_disks_and_ports(config: &Config, daemon: &Result<StatusResponse, Client
     if !environment::is_standby(daemon) {
         checks.extend(environment::check_ports(config, daemon.as_ref().ok()));
     }
-    checks
-}
-
-/// Checks the store, its keys, and what it holds. `status` is `None` if the daemon does not answer.
-fn check_stored_data(config: &Config, status: Option<&StatusResponse>) -> Vec<Finding> {
-    let mut checks = Vec::new();
-    checks.extend(status.and_then(environment::check_disk_fault));
-    checks.extend(stored::check_storage(config));
-    checks.extend(stored::check_backups(config, status));
-    checks.extend(environment::check_data_keys(config, status));
-    checks.extend(status.and_then(environment::check_pending_contributions));
-    checks.extend(status.and_then(environment::check_attachments));
     checks
 }
 

@@ -17,7 +17,6 @@ use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::sync::directory::LogDirectory;
 use cresset_provenance::erasure::DataKeys;
 use cresset_provenance::fsck::{FsckProgress, RepairOutcome, StorePart};
-use cresset_provenance::postgres::Lease;
 use cresset_provenance::unreadable::KeyAccess;
 use cresset_provenance::{Store, StoreError, StoreOptions};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -97,37 +96,17 @@ fn check_or_repair_stopped_hub(
     let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
     let scope = StoreCheckScope { directory: &directory, own: LogManifest::log_id(&data_dir.load_manifest()?) };
 
-    // Only PostgreSQL has a lease.
-    match backend.lease() {
-        Some(lease) => check_postgres_store(config, lease, &scope, bar),
-        None => check_or_repair_embedded_store(config, arguments, &scope, bar),
-    }
-}
-
-/// Checks the store in PostgreSQL. Fails if its data keys cannot be opened.
-fn check_postgres_store(
-    config: &Config,
-    lease: &Lease,
-    scope: &StoreCheckScope<'_>,
-    bar: &ProgressBar,
-) -> Result<FsckResponse, NodeError> {
-    let store = Store::open_postgres(lease, &config.hub.database_dir())?;
-    let keys = store.open_data_keys(&config.hub.data_keys_dir(), &*key_stores::open(config)?, &wrapping_key_name()?)?;
-    store.attach_data_keys(keys);
-
-    let progress = |progress: FsckProgress<'_>| update_progress(bar, progress.part, progress.done, progress.total);
-    Ok(build_fsck_response(&store, &scope.check_store(&store, &progress)?))
-}
-
-/// Checks the store in the data directory, or repairs it if the arguments say so.
-fn check_or_repair_embedded_store(
-    config: &Config,
-    arguments: &FsckArguments,
-    scope: &StoreCheckScope<'_>,
-    bar: &ProgressBar,
-) -> Result<FsckResponse, NodeError> {
     let progress = |progress: FsckProgress<'_>| update_progress(bar, progress.part, progress.done, progress.total);
     let path = config.hub.database_dir();
+
+    // Only PostgreSQL has a lease.
+    if let Some(lease) = backend.lease() {
+        let store = Store::open_postgres(lease, &path)?;
+        let keys =
+            store.open_data_keys(&config.hub.data_keys_dir(), &*key_stores::open(config)?, &wrapping_key_name()?)?;
+        store.attach_data_keys(keys);
+        return Ok(build_fsck_response(&store, &scope.check_store(&store, &progress)?));
+    }
 
     // An embedded store is checked even if its data keys cannot be opened. The report then says why.
     let (keys, not_decrypted) = try_open_data_keys(config)?;

@@ -39,7 +39,9 @@ pub(super) fn print_inventory(config: &Config, arguments: &KeysArguments, output
 
     let status = ControlClient::new(&config.api.socket).call(STATUS, &()).ok();
     let deadlines = hub_deadlines::load_deadlines(config, &data_dir, status.as_ref(), now);
-    let inventory = Inventory::new(&hub.domain, KeyStoreKind::new(&config.hub.keys, hub.pq), &deadlines);
+    let store = KeyStoreKind::new(&config.hub.keys, hub.pq);
+    let keys = HUB_KEYS.iter().map(|key| InventoryEntry::new(key, store, &deadlines)).collect();
+    let inventory = Inventory { hub: hub.domain.clone(), keys };
 
     if arguments.cbom {
         return Ok(output.print_success(&build_cbom(&inventory, now), |cbom| format!("{cbom:#}"))?);
@@ -195,13 +197,6 @@ impl KeyStoreKind {
             KeyStoreConfig::Pkcs11(_) if listed == PqCustody::Token => Self::Token,
             KeyStoreConfig::Pkcs11(_) => Self::TokenWithoutMlDsa,
         }
-    }
-}
-
-impl Inventory {
-    fn new(domain: &str, store: KeyStoreKind, deadlines: &[Deadline]) -> Self {
-        let keys = HUB_KEYS.iter().map(|key| InventoryEntry::new(key, store, deadlines)).collect();
-        Self { hub: domain.to_owned(), keys }
     }
 }
 

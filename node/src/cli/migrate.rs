@@ -72,7 +72,21 @@ pub(super) fn migrate_hub(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -
         Err(error) => return Err(error.into()),
     };
 
-    finish_migration(hub, &database, to)?;
+    // Only PostgreSQL needs the software keys for standbys, and the marker that keeps this disk from running the hub too.
+    let software_keys = StandbyKeySync::restore(&database, hub)?;
+    match to {
+        MigrationTarget::Postgres => {
+            if let Some(keys) = software_keys {
+                keys.store_snapshot_if_changed(system_clock()())?;
+            }
+            files::write_migration_marker(hub)?;
+        }
+        MigrationTarget::Embedded => {
+            StandbyKeySync::restore_and_delete_snapshot(&database, hub)?;
+            files::remove_migration_marker(hub)?;
+        }
+    }
+
     Ok(MigrationSummary { backend: to, rows: totals.rows, bytes: totals.bytes, files: file_count })
 }
 
@@ -86,25 +100,6 @@ fn move_store(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Result<Mig
         MigrationTarget::Postgres => migrate::to_postgres(&embedded, lease, &mut new_progress_reporter()),
         MigrationTarget::Embedded => migrate::to_embedded(lease, &embedded, &mut new_progress_reporter()),
     }
-}
-
-/// Sets up or removes what only PostgreSQL needs: the software keys for standbys, and the marker that keeps this
-/// disk from running the hub too.
-fn finish_migration(hub: &HubConfig, database: &StorageBackend, to: MigrationTarget) -> Result<(), NodeError> {
-    let software_keys = StandbyKeySync::restore(database, hub)?;
-    match to {
-        MigrationTarget::Postgres => {
-            if let Some(keys) = software_keys {
-                keys.store_snapshot_if_changed(system_clock()())?;
-            }
-            files::write_migration_marker(hub)?;
-        }
-        MigrationTarget::Embedded => {
-            StandbyKeySync::restore_and_delete_snapshot(database, hub)?;
-            files::remove_migration_marker(hub)?;
-        }
-    }
-    Ok(())
 }
 
 /// Whether `backend` holds a hub's store. An empty store also opens, but has no identity.

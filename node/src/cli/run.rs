@@ -88,79 +88,62 @@ pub(crate) fn run_hub_daemon(config_file: &Path, config: Config, arguments: &Run
 /// processes may share one database; the one that holds the lease is the writer, and standbys wait to take over.
 async fn run_hub_with_restarts(
     config_file: &Path,
-    config: Config,
+    mut config: Config,
     keys: Arc<dyn KeyStore>,
     arguments: &RunArguments,
 ) -> NodeCommandResult {
     let mut signals = Signals::install(config_file).map_err(NodeError::Runtime)?;
-    let mut state = RestartState::new(config);
+
+    // The configuration to fall back on, right after a reload.
+    let mut fallback_config = None;
+    // How long to wait before reopening the database after a disk error.
+    let mut reopen_pause = Duration::ZERO;
+    let mut standby_cause = StandbyCause::Start;
 
     loop {
         // Run until something stops the hub. A gateway process only reads the database; the writer owns it.
         let started = Instant::now();
         let result = if arguments.gateway {
-            run_as_gateway(&state.config, keys.clone(), &mut signals).await
+            run_with_monitoring(&config, async |role| {
+                gateway::serve_replica_until_signal(&config, keys.clone(), role, &mut signals)
+                    .await
+                    .map(StopReason::from_signal)
+            })
+            .await
         } else {
-            run_as_writer(&state.config, keys.clone(), &mut signals, state.reopen_pause, state.standby_cause).await
+            run_as_writer(&config, keys.clone(), &mut signals, reopen_pause, standby_cause).await
         };
 
         // Both apply to one run only.
-        let previous_config = state.previous_config.take();
-        state.standby_cause = StandbyCause::Start;
+        let previous_config = fallback_config.take();
+        standby_cause = StandbyCause::Start;
 
         match result {
             Ok(StopReason::Asked) => return Ok(ExitCode::Ok),
             Ok(StopReason::Failed(error)) => return Err(error),
-            Ok(StopReason::Reload(next)) => state.switch_config(*next),
-            Ok(StopReason::LeaseLost(reason)) => state.record_lost_lease(&reason),
-            Ok(StopReason::DiskIsBack) => state.log_recovery_and_update_backoff(started.elapsed()),
+            Ok(StopReason::Reload(next)) => {
+                tracing::info!("reloading the configuration");
+                fallback_config = Some(std::mem::replace(&mut config, *next));
+            }
+            Ok(StopReason::LeaseLost(reason)) => {
+                tracing::warn!(reason, "this process is no longer the writer, and becomes a standby");
+                // The database settings are known to work, so the next run retries on database errors.
+                standby_cause = StandbyCause::LostLease;
+            }
+            Ok(StopReason::DiskIsBack) => {
+                tracing::warn!("the disk works again after an error: reopening the database");
+                reopen_pause = next_database_reopen_delay(reopen_pause, started.elapsed());
+            }
             Ok(StopReason::NextGeneration) => {
                 tracing::info!("the roster lists the next generation of this log: starting with it")
             }
-            Err(error) => state.revert_config_or_fail(previous_config, error)?,
+            Err(error) => {
+                let Some(previous) = previous_config else { return Err(error) };
+                let error = error.format_with_causes();
+                tracing::error!(error, "the hub cannot start: going back to the previous configuration");
+                config = previous;
+            }
         }
-    }
-}
-
-/// What is carried from one run of the hub to the next.
-struct RestartState {
-    config: Config,
-    /// The configuration to fall back on, right after a reload.
-    previous_config: Option<Config>,
-    /// How long to wait before reopening the database after a disk error.
-    reopen_pause: Duration,
-    standby_cause: StandbyCause,
-}
-
-impl RestartState {
-    fn new(config: Config) -> Self {
-        Self { config, previous_config: None, reopen_pause: Duration::ZERO, standby_cause: StandbyCause::Start }
-    }
-
-    fn switch_config(&mut self, next: Config) {
-        tracing::info!("reloading the configuration");
-        self.previous_config = Some(std::mem::replace(&mut self.config, next));
-    }
-
-    /// Goes back to the `previous` configuration after a failed start. Returns the `error` if there is none.
-    fn revert_config_or_fail(&mut self, previous: Option<Config>, error: NodeError) -> Result<(), NodeError> {
-        let Some(previous) = previous else { return Err(error) };
-        let error = error.format_with_causes();
-        tracing::error!(error, "the hub cannot start: going back to the previous configuration");
-        self.config = previous;
-        Ok(())
-    }
-
-    /// After a lost lease the database settings are known to work, so the next run retries on database errors.
-    fn record_lost_lease(&mut self, reason: &str) {
-        tracing::warn!(reason, "this process is no longer the writer, and becomes a standby");
-        self.standby_cause = StandbyCause::LostLease;
-    }
-
-    /// Backs off if the disk keeps failing soon after each restart.
-    fn log_recovery_and_update_backoff(&mut self, uptime: Duration) {
-        tracing::warn!("the disk works again after an error: reopening the database");
-        self.reopen_pause = next_database_reopen_delay(self.reopen_pause, uptime);
     }
 }
 
@@ -240,17 +223,6 @@ fn release_lease_and_classify_stop(
     }
 }
 
-async fn run_as_gateway(
-    config: &Config,
-    keys: Arc<dyn KeyStore>,
-    signals: &mut Signals,
-) -> Result<StopReason, NodeError> {
-    run_with_monitoring(config, async |role| {
-        gateway::serve_replica_until_signal(config, keys, role, signals).await.map(StopReason::from_signal)
-    })
-    .await
-}
-
 /// Serves the monitoring endpoints while `work` runs, including start-up and shutdown.
 async fn run_with_monitoring(
     config: &Config,
@@ -322,16 +294,11 @@ async fn run_node(
     };
 
     // Let open requests finish before the node stops.
-    announce_stop_or_reload(&stop_reason, role);
+    let will_exit = matches!(stop_reason, StopReason::Asked | StopReason::Failed(_));
+    notify_systemd(if will_exit { "STOPPING=1" } else { "RELOADING=1" });
+    role.send_replace(ProcessRole::Changing);
     tasks.shut_down(stop_reason.drain_deadline()).await;
     node.stop().await;
     tracing::info!("the hub has stopped");
     Ok(stop_reason)
-}
-
-/// Tells systemd and the monitoring that the hub is about to exit or to start again.
-fn announce_stop_or_reload(reason: &StopReason, role: &watch::Sender<ProcessRole>) {
-    let will_exit = matches!(reason, StopReason::Asked | StopReason::Failed(_));
-    notify_systemd(if will_exit { "STOPPING=1" } else { "RELOADING=1" });
-    role.send_replace(ProcessRole::Changing);
 }

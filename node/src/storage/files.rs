@@ -173,9 +173,9 @@ impl StateFileSet {
         visit: impl Fn(&StateDirectory, &str, &[u8]) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         let folders = state_directories(config, backend);
-        let files =
+        let mut files =
             self.0.iter().filter_map(|((_, number, name), content)| Some((folders.get(*number)?, name, content)));
-        files.into_iter().try_for_each(|(folder, name, content)| visit(folder, name, content))
+        files.try_for_each(|(folder, name, content)| visit(folder, name, content))
     }
 }
 

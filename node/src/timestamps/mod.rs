@@ -10,7 +10,9 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use cresset_control::export::bundle::{list_timestamp_paths, row_name};
 use cresset_control::status::targets::TimestampStatus;
-use cresset_gateway::connector::{self, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger};
+use cresset_gateway::connector::{
+    self, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
+};
 use cresset_gateway::outbound::{OutboundClient, OutboundError};
 use cresset_gateway::{ConnectorDirection, HubFeature, HubInfo, TargetStatus, outbound_section};
 use cresset_hub::log::LocalLog;
@@ -24,8 +26,6 @@ use futures::future::BoxFuture;
 use serde::Deserialize;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
-
-
 
 /// Pause while there is no new checkpoint, unless the interval is shorter.
 const RECHECK_SECONDS: u64 = 60;

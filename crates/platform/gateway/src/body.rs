@@ -172,8 +172,12 @@ pub async fn drain_unread_request_body(request: Request, next: Next) -> Response
     let response = next.run(Request::from_parts(parts, route_body)).await;
 
     if is_sending.load(Ordering::Relaxed) {
+        let discard_rest = async {
+            let mut body = shared_body.lock().await;
+            while let Ok(Some(Ok(_))) = timeout(IDLE_TIMEOUT, body.next()).await {}
+        };
         // A client that sends for longer loses the connection.
-        timeout(DRAIN_TIMEOUT, discard_remaining_body(&shared_body)).await.ok();
+        timeout(DRAIN_TIMEOUT, discard_rest).await.ok();
     }
     response
 }
@@ -186,12 +190,6 @@ fn build_read_tracking_body(shared_body: SharedBody, is_sending: Arc<AtomicBool>
         Some((chunk, (shared_body, is_sending)))
     });
     Body::from_stream(chunks.fuse())
-}
-
-/// Reads and drops chunks until the body ends, fails or stalls.
-async fn discard_remaining_body(shared_body: &SharedBody) {
-    let mut body = shared_body.lock().await;
-    while let Ok(Some(Ok(_))) = timeout(IDLE_TIMEOUT, body.next()).await {}
 }
 
 #[cfg(test)]

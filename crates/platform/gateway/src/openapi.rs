@@ -6,7 +6,7 @@ use utoipa::openapi::path::{Operation, Parameter, ParameterBuilder, ParameterIn,
 use utoipa::openapi::request_body::RequestBody;
 use utoipa::openapi::security::{ApiKey, ApiKeyValue, HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{
-    Components, Content, OpenApi, Ref, RefOr, Required, Response, ResponseBuilder, Schema, SecurityRequirement,
+    Components, Content, OpenApi, Ref, RefOr, Required, ResponseBuilder, Schema, SecurityRequirement,
 };
 use utoipa::{OpenApi as _, PartialSchema, ToSchema};
 
@@ -37,10 +37,6 @@ const COMMON_ERRORS: [(&str, &str); 6] = [
 /// Marks a `POST` that changes nothing.
 const ONLY_READS: &str = "x-only-reads";
 
-pub(crate) fn merge_and_complete_documents(parts: impl IntoIterator<Item = OpenApi>) -> OpenApi {
-    add_shared_openapi_definitions(parts.into_iter().fold(OpenApiRoot::openapi(), OpenApi::merge_from))
-}
-
 /// The path of a route in OpenAPI's syntax, which lacks axum's wildcards.
 pub fn to_openapi_path(route: &str) -> String {
     route.replace("{*", "{")
@@ -63,8 +59,9 @@ pub fn is_read_only_operation(operation: &Operation) -> bool {
     operation.extensions.as_ref().is_some_and(|marks| marks.get(ONLY_READS) == Some(&Value::Bool(true)))
 }
 
-/// Adds what all routes have in common: operation ids, error responses and the ways to authenticate.
-fn add_shared_openapi_definitions(mut document: OpenApi) -> OpenApi {
+/// Merges the parts, and adds what all routes have in common: operation ids, error responses and the ways to authenticate.
+pub(crate) fn merge_and_complete_documents(parts: impl IntoIterator<Item = OpenApi>) -> OpenApi {
+    let mut document = parts.into_iter().fold(OpenApiRoot::openapi(), OpenApi::merge_from);
     let mut components = document.components.take().unwrap_or_default();
     components.schemas.insert(ErrorBody::name().into_owned(), ErrorBody::schema());
 
@@ -116,7 +113,10 @@ fn add_common_errors(operation: &mut Operation) {
     let responses = &mut operation.responses.responses;
     if !responses.contains_key("default") {
         for (status, text) in COMMON_ERRORS {
-            responses.entry(status.to_owned()).or_insert_with(|| describe_error_response(text).into());
+            responses.entry(status.to_owned()).or_insert_with(|| {
+                let content = Content::new(Some(Ref::from_schema_name(ErrorBody::name())));
+                ResponseBuilder::new().description(text).content("application/json", content).build().into()
+            });
         }
     }
 }
@@ -155,11 +155,6 @@ fn resolve_body_schema<'a>(body: &'a RequestBody, components: &'a Components) ->
 fn derive_operation_id(method: &str, path: &str) -> String {
     let text = path.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     std::iter::once(method).chain(text).collect::<Vec<_>>().join("_")
-}
-
-fn describe_error_response(text: &str) -> Response {
-    let content = Content::new(Some(Ref::from_schema_name(ErrorBody::name())));
-    ResponseBuilder::new().description(text).content("application/json", content).build()
 }
 
 /// The ways to authenticate; one is enough.

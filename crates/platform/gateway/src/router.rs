@@ -66,12 +66,21 @@ pub fn build_api_router(
     let scopes = RouteScopes::from_openapi(&description);
     let authenticator = Authenticator::new(accounts.clone(), tokens, hub.clone(), scopes, errors.clone());
 
-    let anonymous = merge_and_limit_anonymous_routes(public, &errors);
+    // Routes that need no account are limited by the client's address.
+    let anonymous = public
+        .into_iter()
+        .fold(Router::new(), Router::merge)
+        .layer(from_fn_with_state(Arc::new(AnonymousLimits::new()), limit_anonymous_requests))
+        .layer(from_fn_with_state(errors.clone(), render_errors));
 
     // Everything else needs an account, even a route that does not exist. The layer added last runs first, so
     // authentication precedes the other two.
     let state = Arc::new(BuiltInRouteState::new(context, gateways.to_vec(), &description));
-    let authenticated = merge_protected_routes(protected, state)
+    let authenticated = protected
+        .into_iter()
+        .fold(Router::from(routes::authenticated_routes()).with_state(state), Router::merge)
+        .fallback(handle_unknown_route)
+        .method_not_allowed_fallback(handle_unknown_route)
         .layer(from_fn_with_state(errors.clone(), render_errors))
         .layer(from_fn_with_state(access.clone(), routes::flag_or_fail_incomplete_response))
         .layer(from_fn_with_state(Arc::new(authenticator), authenticate_serve_and_log));
@@ -86,24 +95,6 @@ pub fn build_api_router(
 
     // Finally add what all routes share, such as compression and the timeout.
     add_transport_layers(routes, errors)
-}
-
-/// Joins the features' protected routes with the built-in ones, and adds the response to unknown routes.
-fn merge_protected_routes(protected: Vec<Router>, state: Arc<BuiltInRouteState>) -> Router {
-    protected
-        .into_iter()
-        .fold(Router::from(routes::authenticated_routes()).with_state(state), Router::merge)
-        .fallback(handle_unknown_route)
-        .method_not_allowed_fallback(handle_unknown_route)
-}
-
-/// Merges the routes that need no account, and limits them by the client's address.
-fn merge_and_limit_anonymous_routes(routes: Vec<Router>, errors: &ErrorFormats) -> Router {
-    routes
-        .into_iter()
-        .fold(Router::new(), Router::merge)
-        .layer(from_fn_with_state(Arc::new(AnonymousLimits::new()), limit_anonymous_requests))
-        .layer(from_fn_with_state(errors.clone(), render_errors))
 }
 
 /// Adds the layers that all routes share. A request passes through them from the bottom up.

@@ -166,21 +166,6 @@ impl SubmissionQueue {
         Ok(number)
     }
 
-    /// Removes a submission. Its redacted `rest`, if any, is queued under a new number, so that an operator publishes
-    /// exactly what they reviewed.
-    fn remove_and_requeue_redacted(
-        &self,
-        number: QueueNumber,
-        submission: Submission,
-        rest: Option<Vec<u8>>,
-    ) -> Result<(), ServiceError> {
-        if let Some(rest) = rest {
-            let redacted = Submission { bytes: rest.len() as u64, ..submission };
-            self.with_index(|index| Ok(index.insert(self.stored.push(codec::encode(&redacted), rest)?, redacted)))?;
-        }
-        self.remove(number)
-    }
-
     /// Returns all pending submissions, oldest first.
     pub fn list_pending(&self) -> Result<Vec<(QueueNumber, Submission)>, ServiceError> {
         self.with_index(|index| Ok(index.iter().map(|(number, one)| (*number, one.clone())).collect()))
@@ -371,9 +356,16 @@ impl GatewayData for SubmissionQueue {
             };
             let item = SubjectDataItem::new("contribution", number.0, Some(&submission.object));
             let must_erase = visit(item.with_rest_kept(rest.is_some()))?;
-            if must_erase {
-                self.remove_and_requeue_redacted(number, submission, rest)?;
+            if !must_erase {
+                continue;
             }
+
+            // The rest is queued under a new number, so that an operator publishes exactly what they reviewed.
+            if let Some(rest) = rest {
+                let redacted = Submission { bytes: rest.len() as u64, ..submission };
+                self.with_index(|index| Ok(index.insert(self.stored.push(codec::encode(&redacted), rest)?, redacted)))?;
+            }
+            self.remove(number)?;
         }
         Ok(())
     }

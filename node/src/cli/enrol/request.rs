@@ -8,7 +8,9 @@ use clap::Args;
 use cresset_api::{Output, Table, files};
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
-use cresset_hub::lifecycle::enrol::{EnrolError, recovery, self, EnrolmentParams, build_designation_evidence, parse_country};
+use cresset_hub::lifecycle::enrol::{
+    self, EnrolError, EnrolmentParams, build_designation_evidence, parse_country, recovery,
+};
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
 use cresset_protocol::ids::{ConsortiumId, Country, UnixSeconds};
@@ -19,7 +21,10 @@ use cresset_protocol::membership::enrolment::CheckedEnrolment;
 use cresset_protocol::membership::roster::Endpoint;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_token::pin::PromptSource;
-use cresset_token::{InitToken, KeyStore, KeyStoreConfig, KeyStoreError, Pin, PinSource, Pkcs11KeyStore, TokenSelector, check_init_token, init_token};
+use cresset_token::{
+    InitToken, KeyStore, KeyStoreConfig, KeyStoreError, Pin, PinSource, Pkcs11KeyStore, TokenSelector,
+    check_init_token, init_token,
+};
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 
@@ -28,8 +33,6 @@ use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::cli::init;
 use crate::config::Config;
 use crate::{key_stores, storage};
-
-
 
 /// Maximum size of the legal act that designates a hub.
 const EVIDENCE_BYTES_MAX: usize = 64 << 20;
@@ -176,7 +179,9 @@ fn read_founding_roster(
 ) -> Result<Option<Arc<VerifiedRoster>>, NodeError> {
     let Some(path) = &arguments.founding else { return Ok(None) };
     let bytes = files::read_expecting_kind(path, ROSTER_CHAIN_BYTES_MAX, FileKind::Roster)?;
-    Ok(Some(verify_roster_file(consortium, &bytes, now)?))
+    let file = RosterFile::from_bytes(&bytes).map_err(EnrolError::from)?;
+    let chain = RosterChain::verify_file(consortium, &file, now, &Verifier).map_err(EnrolError::from)?;
+    Ok(Some(chain.effective()))
 }
 
 fn open_or_initialise_token(
@@ -206,10 +211,6 @@ pub(super) fn load_required_consortium_id(home: &DataDir) -> Result<ConsortiumId
         DataDirError::Missing { .. } => NodeError::NotInitialised,
         error => error.into(),
     })
-}
-
-fn verify_roster_file(id: &ConsortiumId, bytes: &[u8], now: UnixSeconds) -> Result<Arc<VerifiedRoster>, EnrolError> {
-    Ok(RosterChain::verify_file(id, &RosterFile::from_bytes(bytes)?, now, &Verifier)?.effective())
 }
 
 fn format_report(report: &EnrolRequestReport) -> String {

@@ -13,7 +13,6 @@ use cresset_gateway::accounts::Accounts;
 use cresset_gateway::listener::Listener;
 use cresset_gateway::oidc::TokenVerifier;
 use cresset_hub::membership::MembershipSnapshot;
-use cresset_hub::state::folder::StateDirectory;
 use cresset_tasks::JoinSetExt;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -53,13 +52,26 @@ pub(super) fn start_servers(
     // Operators use the control socket. HTTPS, for all other clients, is optional.
     let mut tasks = ServerTasks::new();
     let control_api = crate::routes::build_control_router(node, &features, console.clone());
-    tasks.serve_control_api(control, control_api);
+    let server = axum::serve(control, control_api.into_make_service_with_connect_info::<Caller>());
+    tasks.running.spawn_boxed(server.with_graceful_shutdown(tasks.stop.clone().cancelled_owned()).into_future());
     if let Some((listener, tokens)) = https {
         tasks.running.spawn_boxed(listener.serve(features.build_router(tokens), tasks.https_handle.clone()));
     }
 
     tasks.spawn_housekeeping(node, &features, extracting.boxed());
-    tasks.spawn_features(node, &features, console, authority);
+
+    if let Some(console) = console {
+        tasks.running.spawn_boxed(console.serve_until_stopped(tasks.stop.clone()).map(Ok));
+    }
+    for feature in &features.all {
+        tasks.spawn_feature(node, feature.clone());
+    }
+
+    if let Some(authority) = authority {
+        let log = node.services.log.clone();
+        let status = node.control.status.timestamps.clone();
+        tasks.spawn_feature(node, Arc::new(Timestamper::new(authority, log, node.services.store.clone(), status)));
+    }
 
     // Keep the hub names that the service log shows in step with the member list.
     tasks.spawn_until_stopped(register_names_on_roster_change(node.services.log.membership.subscribe()).boxed());
@@ -80,11 +92,6 @@ impl ServerTasks {
         Self { running: JoinSet::new(), stop: CancellationToken::new(), https_handle: axum_server::Handle::new() }
     }
 
-    fn serve_control_api(&mut self, socket: UnixListener, routes: axum::Router) {
-        let server = axum::serve(socket, routes.into_make_service_with_connect_info::<Caller>());
-        self.running.spawn_boxed(server.with_graceful_shutdown(self.stop.clone().cancelled_owned()).into_future());
-    }
-
     /// Starts the tasks that maintain caches, extracts, submissions, the ballast, revocations and the service log.
     fn spawn_housekeeping(&mut self, node: &Node, features: &Features, extracting: BoxFuture<'static, ()>) {
         let context = &features.context;
@@ -99,28 +106,6 @@ impl ServerTasks {
         self.spawn_until_stopped(context.submissions.clone().run_erased_copy_cleanup(changes).boxed());
         self.spawn_until_stopped(token::probe_token_periodically(node.control.status.clone()).boxed());
         self.spawn_until_stopped(service_log::log_warnings_periodically(node.control.status.clone()).boxed());
-    }
-
-    /// Starts the console, the background work of each feature, and time stamping if an authority is configured.
-    fn spawn_features(
-        &mut self,
-        node: &Node,
-        features: &Features,
-        console: Option<Arc<Console>>,
-        authority: Option<AuthorityClient>,
-    ) {
-        if let Some(console) = console {
-            self.running.spawn_boxed(console.serve_until_stopped(self.stop.clone()).map(Ok));
-        }
-        for feature in &features.all {
-            self.spawn_feature(node, feature.clone());
-        }
-
-        if let Some(authority) = authority {
-            let log = node.services.log.clone();
-            let status = node.control.status.timestamps.clone();
-            self.spawn_feature(node, Arc::new(Timestamper::new(authority, log, node.services.store.clone(), status)));
-        }
     }
 
     fn spawn_feature(&mut self, node: &Node, feature: Arc<dyn HubFeature>) {
@@ -177,24 +162,14 @@ pub(super) fn open_writer_frontends(config: &Config, node: &Node) -> Result<Writ
 
     let folder = folder.with_store(node.services.store.clone());
     let console = features.open_console(node, config, folder.clone())?;
-    let listener = open_and_announce_https_listener(config, node, &features, folder)?;
-    let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
-    Ok(WriterFrontends { features, console, https: listener.map(|listener| (listener, tokens)) })
-}
 
-/// Opens and announces the HTTPS listener, if one is configured, and adds its certificate to the hub's status.
-fn open_and_announce_https_listener(
-    config: &Config,
-    node: &Node,
-    features: &Features,
-    folder: StateDirectory,
-) -> Result<Option<Listener>, NodeError> {
-    let domain = domain_or_localhost(features);
-    let listener = Listener::open(&config.national, folder, &domain, features.context.hub.now())?;
-
+    let listener =
+        Listener::open(&config.national, folder, &domain_or_localhost(&features), features.context.hub.now())?;
     let certificates = &node.control.status.https_certificates;
     certificates.national.get_or_init(|| listener.as_ref().and_then(Listener::server_certificate));
+    let announce = |listener| storage::announce_listener(&config.hub, &features.context, storage::NATIONAL, listener);
+    let listener = listener.map(announce).transpose()?;
 
-    let Some(listener) = listener else { return Ok(None) };
-    Ok(Some(storage::announce_listener(&config.hub, &features.context, storage::NATIONAL, listener)?))
+    let tokens = config.national.oidc.as_ref().map(TokenVerifier::open).transpose()?;
+    Ok(WriterFrontends { features, console, https: listener.map(|listener| (listener, tokens)) })
 }

@@ -52,25 +52,39 @@ pub(super) async fn wait_for_lease(
     let _stop = stop.clone().drop_guard();
     let mut refusal_server = Some(build_standby_control_server(control, role.subscribe(), stop)?);
 
-    let mut standby = Standby { config, role, is_verified: cause == StandbyCause::LostLease, last_logged: None };
+    // Whether the database settings are known to work. Any database error may then be a failover, and is retried.
+    let mut is_verified = cause == StandbyCause::LostLease;
+    let mut last_logged = None;
     loop {
         let attempt = {
             // The database client blocks, so make each attempt on another thread.
             let postgres = postgres.clone();
             let config = config.clone();
-            let is_verified = standby.is_verified;
             cresset_tasks::spawn_blocking(move || try_become_writer(&postgres, &config, is_verified))
         };
-        match attempt.await.map_err(|error| NodeError::Runtime(error.into()))? {
+
+        // Without a fault, another process holds the lease.
+        let fault = match attempt.await.map_err(|error| NodeError::Runtime(error.into()))? {
             Ok(Some(backend)) => {
                 tracing::info!(epoch = backend.lease().map(|lease| lease.epoch()), "this process is the writer");
                 role.send_replace(ProcessRole::Changing);
                 return Ok(backend);
             }
-            Ok(None) => standby.record_failed_attempt(None),
-            Err(error) if standby.should_retry(&error) => standby.record_failed_attempt(Some(error.problem())),
+            Ok(None) => None,
+            Err(error @ StorageError::Postgres(_)) if is_verified => Some(error.problem()),
+            Err(error) if error.is_transient() => Some(error.problem()),
             Err(error) => return Err(error.into()),
+        };
+
+        // Finding the lease taken proves that we can reach the database.
+        is_verified |= fault.is_none();
+
+        // Log only changes of state, not every attempt.
+        if last_logged.as_ref() != Some(&fault) {
+            log_standby_and_invalidate_journal(config, fault.as_ref());
+            last_logged = Some(fault.clone());
         }
+        role.send_replace(ProcessRole::Standby { fault });
 
         // After the first attempt without the lease, start-up is complete as far as systemd is concerned.
         if let Some(refusal_server) = refusal_server.take() {
@@ -78,36 +92,6 @@ pub(super) async fn wait_for_lease(
             notify_systemd("READY=1");
         }
         tokio::time::sleep(RETRY_PERIOD).await;
-    }
-}
-
-/// What a process remembers between its attempts to get the lease.
-struct Standby<'a> {
-    config: &'a HubConfig,
-    role: &'a watch::Sender<ProcessRole>,
-    /// Whether the database settings are known to work.
-    is_verified: bool,
-    /// The fault, or its absence, that was last logged.
-    last_logged: Option<Option<Problem>>,
-}
-
-impl Standby<'_> {
-    /// Once the settings are known to work, any database error may be a failover, and is retried.
-    fn should_retry(&self, error: &StorageError) -> bool {
-        (self.is_verified && matches!(error, StorageError::Postgres(_))) || error.is_transient()
-    }
-
-    /// Records why the lease was not acquired, and tells monitoring. Without a `fault`, another process holds it.
-    fn record_failed_attempt(&mut self, fault: Option<Problem>) {
-        // Finding the lease taken proves that we can reach the database.
-        self.is_verified |= fault.is_none();
-
-        // Log only changes of state, not every attempt.
-        if self.last_logged.as_ref() != Some(&fault) {
-            log_standby_and_invalidate_journal(self.config, fault.as_ref());
-            self.last_logged = Some(fault.clone());
-        }
-        self.role.send_replace(ProcessRole::Standby { fault });
     }
 }
 

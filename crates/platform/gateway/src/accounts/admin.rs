@@ -99,8 +99,7 @@ impl AccountAdmin {
                 // The account starts with one API key: `key` is the secret for the user, and `entry` is what we
                 // store. Officers, who sign the consortium's member list, may have longer-lived keys.
                 let officer = kind == AccountKind::Officer;
-                let expires = compute_expiry(now, days, max_key_lifetime_days(officer))?;
-                let (key, entry) = generate_key(now, expires, to_key_scope(read_only))?;
+                let (key, entry) = generate_key(now, compute_key_expiry(now, days, officer)?, to_key_scope(read_only))?;
                 let organisation = resolve_organisation(organisation, kind, &accounts.snapshot())?;
                 let locale = LocaleChoice::resolve(&accounts.catalogues(), language.as_deref(), time_zone.as_deref())?;
 
@@ -128,7 +127,11 @@ impl AccountAdmin {
 
             // Rotate the key. The old keys stay valid for a grace period, unless `at_once` is set.
             AccountRequest::Key { account, days, at_once, read_only } => {
-                let (changed, key) = self.rotate_key(&account, now, days, to_key_scope(read_only), at_once)?;
+                let id = parse_account_id(&account)?;
+                let officer = accounts.snapshot().get(&id).is_some_and(|account| account.officer);
+                let (key, entry) = generate_key(now, compute_key_expiry(now, days, officer)?, to_key_scope(read_only))?;
+                let changed =
+                    accounts.update_account(&id, |account| add_key_and_expire_old(account, entry, now, at_once))?;
                 ("given a new key", changed, Some(key))
             }
             AccountRequest::Grant { account, role: AccountRole::Alerts } => {
@@ -158,25 +161,6 @@ impl AccountAdmin {
 
     fn update(&self, id: &str, change: impl FnOnce(&mut Account)) -> Result<Account> {
         self.accounts.update_account(&parse_account_id(id)?, change)
-    }
-
-    /// Gives an account a new key that lasts `days`. With `at_once`, its old keys end without an overlap.
-    fn rotate_key(
-        &self,
-        account: &str,
-        now: UnixSeconds,
-        days: u64,
-        scope: KeyScope,
-        at_once: bool,
-    ) -> Result<(Account, ApiKey)> {
-        let id = parse_account_id(account)?;
-        let officer = self.accounts.snapshot().get(&id).is_some_and(|account| account.officer);
-        let expires = compute_expiry(now, days, max_key_lifetime_days(officer))?;
-        let (key, entry) = generate_key(now, expires, scope)?;
-
-        let changed =
-            self.accounts.update_account(&id, |account| add_key_and_expire_old(account, entry, now, at_once))?;
-        Ok((changed, key))
     }
 
     fn set_alert_role(&self, account: &str, is_granted: bool) -> Result<Account> {
@@ -276,7 +260,7 @@ pub(super) fn add_key_and_expire_old(account: &mut Account, key: AccountKey, now
 }
 
 pub(super) fn generate_key_with_lifetime(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
-    generate_key(now, compute_key_expiry(now, days)?, scope)
+    generate_key(now, compute_key_expiry(now, days, false)?, scope)
 }
 
 fn generate_key(now: UnixSeconds, expires: UnixSeconds, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
@@ -285,15 +269,8 @@ fn generate_key(now: UnixSeconds, expires: UnixSeconds, scope: KeyScope) -> Resu
     Ok((key, entry))
 }
 
-pub(super) fn compute_key_expiry(now: UnixSeconds, days: u64) -> Result<UnixSeconds> {
-    compute_expiry(now, days, KEY_DAYS_MAX)
-}
-
-const fn max_key_lifetime_days(is_officer: bool) -> u64 {
-    if is_officer { OFFICER_KEY_DAYS_MAX } else { KEY_DAYS_MAX }
-}
-
-fn compute_expiry(now: UnixSeconds, days: u64, days_max: u64) -> Result<UnixSeconds> {
+pub(super) fn compute_key_expiry(now: UnixSeconds, days: u64, is_officer: bool) -> Result<UnixSeconds> {
+    let days_max = if is_officer { OFFICER_KEY_DAYS_MAX } else { KEY_DAYS_MAX };
     if !(1..=days_max).contains(&days) {
         return Err(AccountError::invalid(format!("a key's lifetime must be 1 to {days_max} days")));
     }

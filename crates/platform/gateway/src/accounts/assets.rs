@@ -92,19 +92,14 @@ fn apply_asset_change(
         AssetChange::Replace => Ok(given.into_iter().collect()),
         AssetChange::Remove => {
             // Fail on an asset that is not registered, so that a typing error does not pass for a removal.
-            check_assets_are_registered(old, &given)?;
+            if let Some(unknown) = given.iter().find(|asset| !old.is_some_and(|old| old.has(asset))) {
+                let kind = unknown.kind().name();
+                let message = format!("the {kind} `{unknown}` is not registered: name an entry as it is listed");
+                return Err(AccountError::invalid(message));
+            }
             Ok(existing.filter(|asset| !given.contains(asset)).collect())
         }
     }
-}
-
-/// Fails unless all `given` assets are among the `registered` ones.
-fn check_assets_are_registered(registered: Option<&Assets>, given: &BTreeSet<Asset>) -> Result<(), AccountError> {
-    let is_registered = |asset: &Asset| registered.is_some_and(|assets| assets.has(asset));
-    let Some(unknown) = given.iter().find(|asset| !is_registered(asset)) else { return Ok(()) };
-
-    let kind = unknown.kind().name();
-    Err(AccountError::invalid(format!("the {kind} `{unknown}` is not registered: name an entry as it is listed")))
 }
 
 fn find_constituent<'i>(index: &'i AccountIndex, name_or_id: &str) -> Result<&'i Account, AccountError> {

@@ -55,7 +55,11 @@ impl AccountAdmin {
         request: DelegatedAccountRequest,
     ) -> Result<AccountList> {
         let now = self.hub.now();
-        self.check_colleague_limit(administrator)?;
+        if find_colleagues(&self.accounts.snapshot(), administrator).len() >= COLLEAGUES_MAX {
+            return Err(AccountError::invalid(format!(
+                "your organisation has {COLLEAGUES_MAX} accounts already: ask the hub's operators"
+            )));
+        }
 
         // `key` is the secret for the user, and `entry` is the digest and expiry that we store.
         let (key, entry) = generate_key_with_lifetime(now, request.days, to_key_scope(request.read_only))?;
@@ -86,16 +90,6 @@ impl AccountAdmin {
         // The response is the only place where its key can ever be read.
         let account = self.accounts.add(account)?;
         Ok(self.log_and_report_change(administrator, &account, "added", Some(key.expose_plaintext().to_owned())))
-    }
-
-    /// Fails if the administrator's organisation has no room for another account.
-    fn check_colleague_limit(&self, administrator: &Account) -> Result<()> {
-        if find_colleagues(&self.accounts.snapshot(), administrator).len() >= COLLEAGUES_MAX {
-            return Err(AccountError::invalid(format!(
-                "your organisation has {COLLEAGUES_MAX} accounts already: ask the hub's operators"
-            )));
-        }
-        Ok(())
     }
 
     /// Lets an organisation's administrator replace the API key of the colleague with account `id`, for example

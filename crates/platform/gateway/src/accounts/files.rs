@@ -80,20 +80,8 @@ impl AccountFiles {
         };
         self.base = Some(AccountFileSnapshot { digest, bytes: all.len(), index: index.clone() });
 
-        match changes {
-            Some(changes) => self.apply_changes_file(&changes, digest, index),
-            None => Ok(index),
-        }
-    }
-
-    /// Applies the file of changes to `index`, the snapshot with this `digest`.
-    fn apply_changes_file(
-        &mut self,
-        file: &[u8],
-        digest: [u8; 32],
-        index: Arc<AccountIndex>,
-    ) -> Result<Arc<AccountIndex>, DataDirError> {
-        let changes = self.decode(CHANGES, file)?;
+        let Some(changes) = changes else { return Ok(index) };
+        let changes = self.decode(CHANGES, &changes)?;
         if changes.base != digest {
             // These changes belong to another snapshot.
             return Ok(index);

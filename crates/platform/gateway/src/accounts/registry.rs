@@ -71,7 +71,19 @@ impl Accounts {
         let accounts = Self::open(files.accounts.clone())?;
         let mut revocations = files.read_merged_lists()?;
 
-        let revived = accounts.update_revocations_and_find_violations(&mut revocations);
+        // The accounts that differ from what the list allows, each with its allowed state (`None` if removed).
+        let mut revived = Vec::new();
+        for account in accounts.snapshot().all() {
+            let allowed = revocations.apply_to(Account::clone(account));
+            if let Some(allowed) = &allowed {
+                // Add disabled accounts that the list does not have yet.
+                revocations.record_revocations(allowed, Some(allowed));
+            }
+            if allowed.as_ref() != Some(&**account) {
+                revived.push((account.id, allowed));
+            }
+        }
+
         if let Err(error) = files.write(&revocations) {
             tracing::warn!(%error, "cannot update the list of revoked accounts");
         }
@@ -82,26 +94,6 @@ impl Accounts {
         }
 
         Ok(Self { revocations: Some(files), ..accounts })
-    }
-
-    /// Finds the accounts that differ from what `revocations` allows, each with its allowed state (`None` if removed).
-    fn update_revocations_and_find_violations(
-        &self,
-        revocations: &mut AccountRevocationList,
-    ) -> Vec<(AccountId, Option<Account>)> {
-        let stored = self.snapshot();
-        let mut revived = Vec::new();
-        for account in stored.all() {
-            let allowed = revocations.apply_to(Account::clone(account));
-            if let Some(allowed) = &allowed {
-                // Add disabled accounts that the list does not have yet.
-                revocations.record_revocations(allowed, Some(allowed));
-            }
-            if allowed.as_ref() != Some(&**account) {
-                revived.push((account.id, allowed));
-            }
-        }
-        revived
     }
 
     /// Resets each account to its allowed state, or removes it, in one transaction.

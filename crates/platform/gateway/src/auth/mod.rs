@@ -78,13 +78,6 @@ impl Identity {
     fn new(account: &Arc<Account>, scope: KeyScope) -> Self {
         Self { account: account.clone(), scope, is_assistant: account.assistant }
     }
-
-    fn require_officer_with_full_key(&self) -> Result<(), HttpError> {
-        if self.account.officer && self.scope == KeyScope::Full {
-            return Ok(());
-        }
-        Err(HttpError::forbidden("This route needs an account of the kind `officer`, and a key that is not read-only."))
-    }
 }
 
 struct RequestInfo {
@@ -195,7 +188,12 @@ impl Authenticator {
         // Officers sign the consortium's member list. Only they may use the routes that exchange proposals for it,
         // and they may use no others.
         if self.scopes.is_for_officers(method, route) {
-            return identity.require_officer_with_full_key();
+            if identity.account.officer && identity.scope == KeyScope::Full {
+                return Ok(());
+            }
+            return Err(HttpError::forbidden(
+                "This route needs an account of the kind `officer`, and a key that is not read-only.",
+            ));
         }
         if identity.account.officer {
             return Err(HttpError::forbidden("This is an officer's account: it may only exchange proposals."));
@@ -312,13 +310,26 @@ pub(crate) async fn authenticate_serve_and_log(
             run_handler_within_account_limits(&auth, &info, account, scope, &path, request, next).await,
         ),
         Err(error) => {
-            let error = add_challenge_and_base_url(error, &request, &path);
+            // Some firewalls send their password only after a Basic challenge.
+            let is_challenged = error.is_unauthenticated() && needs_basic_auth_challenge(request.headers(), &path);
+            let error = if is_challenged { HttpError::basic_challenge() } else { error };
+            let error = error.with_base_url(BaseUrl::resolve(request.extensions(), request.uri(), request.headers()));
+
             let account = info.refused_account.map_or_else(|| "-".to_owned(), |id| id.to_string());
             (account, add_connection_close_header(auth.errors.render(&error, &path)).await)
         }
     };
 
-    log_and_add_request_id(info, &account, started, &mut response);
+    let status = response.status().as_u16();
+    let ms = started.elapsed().as_millis() as u64;
+    let RequestInfo { client, method, route, .. } = info;
+    let client = client.map(tracing::field::display);
+    let route = route.as_deref().unwrap_or("-");
+
+    // Generated here: a client's own request id does not belong in our log.
+    let id = uuid::Uuid::new_v4().simple().to_string();
+    tracing::info!(target: "cresset::access", request = id, client, %method, route, account = account.as_str(), status, ms, "national side");
+    response.headers_mut().extend(HeaderValue::from_str(&id).ok().map(|id| (REQUEST_ID, id)));
     response
 }
 
@@ -346,30 +357,8 @@ async fn run_handler_within_account_limits(
     response.unwrap_or_else(|| auth.errors.render(&unread_responses_error(), path))
 }
 
-/// Completes a rejection with what the client needs to authenticate.
-fn add_challenge_and_base_url(error: HttpError, request: &Request, path: &str) -> HttpError {
-    // Some firewalls send their password only after a Basic challenge.
-    let is_challenged = error.is_unauthenticated() && needs_basic_auth_challenge(request.headers(), path);
-    let error = if is_challenged { HttpError::basic_challenge() } else { error };
-    error.with_base_url(BaseUrl::resolve(request.extensions(), request.uri(), request.headers()))
-}
-
 fn rate_limit_error() -> HttpError {
     HttpError::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls: try again in a minute.")
-}
-
-/// Logs a finished request under a new id, and adds that id to the response.
-fn log_and_add_request_id(info: RequestInfo, account: &str, started: Instant, response: &mut Response) {
-    let status = response.status().as_u16();
-    let ms = started.elapsed().as_millis() as u64;
-    let RequestInfo { client, method, route, .. } = info;
-    let client = client.map(tracing::field::display);
-    let route = route.as_deref().unwrap_or("-");
-
-    // Generated here: a client's own request id does not belong in our log.
-    let id = uuid::Uuid::new_v4().simple().to_string();
-    tracing::info!(target: "cresset::access", request = id, client, %method, route, account, status, ms, "national side");
-    response.headers_mut().extend(HeaderValue::from_str(&id).ok().map(|id| (REQUEST_ID, id)));
 }
 
 fn needs_basic_auth_challenge(headers: &HeaderMap, path: &str) -> bool {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Method, RequestBuilder, StatusCode};
+use reqwest::{Method, StatusCode};
 use thiserror::Error;
 use url::form_urlencoded::byte_serialize;
 use url::{Origin, Url};
@@ -207,7 +207,14 @@ impl Downloader {
         bytes_max: usize,
     ) -> Result<OutboundResponse, DownloadError> {
         let client = self.get_or_create_client(target, referrer)?;
-        let request = self.build_request(&client, &self.insert_key(target, referrer)).headers(conditions.clone());
+        let url = self.insert_key(target, referrer);
+        let mut request = client.build_request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
+        if let Some((name, key)) = &self.key_header
+            && self.is_configured_server(&url)
+        {
+            request = request.header(name, key);
+        }
+        let request = request.headers(conditions.clone());
         let response = match client.check_host_and_send(request).await {
             Ok(head) => {
                 self.handle.pause_within_interval(RESPONSE_PAUSE);
@@ -221,14 +228,6 @@ impl Downloader {
         let count = misses.entry(target.origin()).or_default();
         *count = if is_unanswered { *count + 1 } else { 0 };
         Ok(response?)
-    }
-
-    fn build_request(&self, client: &OutboundClient, url: &Url) -> RequestBuilder {
-        let request = client.build_request_with_query(Method::GET, url.path().trim_start_matches('/'), url.query());
-        match &self.key_header {
-            Some((name, key)) if self.is_configured_server(url) => request.header(name, key),
-            _ => request,
-        }
     }
 
     fn get_or_create_client(&self, target: &Url, referrer: Referrer) -> Result<OutboundClient, DownloadError> {

@@ -209,7 +209,16 @@ impl ClientCopy<'_> {
         versions: &mut HashMap<String, u64>,
     ) -> Result<(), StoreError> {
         let mut writes = Writes::new();
-        let head = self.load_or_create_head(&mut writes)?;
+        let head = match self.rows.load_head()? {
+            Some(head) => head,
+            None => {
+                let key = random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?;
+                let head = CopyHead { key, last_notice: 0, last_day: self.today };
+                put(&mut writes, self.rows.head_key.clone(), &head);
+                head
+            }
+        };
+
         for document in served {
             let count = writes.len();
             self.record_elements(&head, &document.uuid, &document.elements, &mut writes, versions)?;
@@ -219,17 +228,6 @@ impl ClientCopy<'_> {
             }
         }
         self.rows.commit(writes)
-    }
-
-    fn load_or_create_head(&self, writes: &mut Writes) -> Result<CopyHead, StoreError> {
-        if let Some(head) = self.rows.load_head()? {
-            return Ok(head);
-        }
-
-        let key = random_bytes().map_err(|_| StoreError::Inconsistent { what: "random source" })?;
-        let head = CopyHead { key, last_notice: 0, last_day: self.today };
-        put(writes, self.rows.head_key.clone(), &head);
-        Ok(head)
     }
 
     fn record_document(&self, document: &ServedDocument, writes: &mut Writes) -> Result<(), StoreError> {

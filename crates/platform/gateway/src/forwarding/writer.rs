@@ -97,7 +97,17 @@ impl WriterClient {
 impl WriterHttpConnection {
     /// Converts a client's request into the same request to the writer process.
     fn build_request(&self, mut request: Request) -> reqwest::RequestBuilder {
-        let headers = self.take_forwarded_headers(&mut request);
+        // Keep the end-to-end headers, and add those that describe the client.
+        let mut headers = std::mem::take(request.headers_mut());
+        for name in HOP_BY_HOP {
+            headers.remove(name);
+        }
+        self.announcement.set_client_headers(&request, &mut headers);
+
+        // Without either header, the body of a GET would be dropped, and with it the filters of a search.
+        if !request.body().is_end_stream() && !headers.contains_key(header::CONTENT_LENGTH) {
+            headers.insert(header::TRANSFER_ENCODING, header::HeaderValue::from_static("chunked"));
+        }
 
         // Require a leading slash, because any other request target could change the host.
         let target = request.uri().path_and_query().map(|target| target.as_str()).filter(|path| path.starts_with('/'));
@@ -109,21 +119,6 @@ impl WriterHttpConnection {
             return outgoing;
         }
         outgoing.body(reqwest::Body::wrap_stream(request.into_body().into_data_stream()))
-    }
-
-    /// Takes the request's end-to-end headers, and adds those that describe the client.
-    fn take_forwarded_headers(&self, request: &mut Request) -> header::HeaderMap {
-        let mut headers = std::mem::take(request.headers_mut());
-        for name in HOP_BY_HOP {
-            headers.remove(name);
-        }
-        self.announcement.set_client_headers(request, &mut headers);
-
-        // Without either header, the body of a GET would be dropped, and with it the filters of a search.
-        if !request.body().is_end_stream() && !headers.contains_key(header::CONTENT_LENGTH) {
-            headers.insert(header::TRANSFER_ENCODING, header::HeaderValue::from_static("chunked"));
-        }
-        headers
     }
 
     /// Logs a failed request. The returned error tells the client whether the request may have taken effect.

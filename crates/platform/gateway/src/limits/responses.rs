@@ -36,11 +36,9 @@ pub(crate) struct ResponseLimit {
 
 impl ResponseLimit {
     pub(crate) fn new() -> Self {
-        let all = Semaphore::new(UNREAD_BYTES_MAX);
-        let of_organisations = KeyedSemaphore::new(UNREAD_BYTES_PER_ORGANISATION);
         Self {
-            all: Arc::new(all),
-            per_organisation: of_organisations,
+            all: Arc::new(Semaphore::new(UNREAD_BYTES_MAX)),
+            per_organisation: KeyedSemaphore::new(UNREAD_BYTES_PER_ORGANISATION),
             throughput: MIN_THROUGHPUT,
             pause_max: PAUSE_MAX,
         }

@@ -62,7 +62,13 @@ impl ServerTlsIdentity {
             // Either this is the first start, or the key is lost for good, along with the keys that encrypted
             // its copy. Generate a new pair.
             _ => {
-                let key = generate_and_store_certificate(folder, domain, now)?;
+                let (certificate_pem, key_pair) = generate_self_signed(domain, now)?;
+                let key = key_pair.serialize_pem().into_bytes();
+
+                folder.remove(CERTIFICATE)?;
+                folder.write_secret(KEY, &key)?;
+                folder.write(CERTIFICATE, certificate_pem.as_bytes())?;
+
                 tracing::info!(path = %client_copy.display(), "generated a self-signed HTTPS certificate");
                 key
             }
@@ -83,21 +89,6 @@ impl ServerTlsIdentity {
             .map_err(|_| ListenerError::Pem { path: key_path.to_owned(), what: "private key" })?;
         Ok(Self { chain, key })
     }
-}
-
-/// Generates and stores a self-signed certificate and its key. Returns the key in PEM.
-fn generate_and_store_certificate(
-    folder: &StateDirectory,
-    domain: &str,
-    now: UnixSeconds,
-) -> Result<Vec<u8>, ListenerError> {
-    let (certificate_pem, key_pair) = generate_self_signed(domain, now)?;
-    let key = key_pair.serialize_pem().into_bytes();
-
-    folder.remove(CERTIFICATE)?;
-    folder.write_secret(KEY, &key)?;
-    folder.write(CERTIFICATE, certificate_pem.as_bytes())?;
-    Ok(key)
 }
 
 /// Writes the certificate to a file for clients to pin. An existing file is kept: it may belong to another listener.
@@ -155,20 +146,13 @@ pub struct ServerCertificate {
     announced: Arc<CertifiedKey>,
     current: RwLock<Arc<CertifiedKey>>,
     /// The files of certificate and key; `None` for the self-signed certificate.
-    files: Option<IdentityFiles>,
-}
-
-#[derive(Debug)]
-struct IdentityFiles {
-    certificate: PathBuf,
-    key: PathBuf,
+    files: Option<(PathBuf, PathBuf)>,
 }
 
 impl ServerCertificate {
     pub(super) fn new(identity: ServerTlsIdentity, config: &GatewayConfig) -> Result<Arc<Self>, ListenerError> {
         let announced = to_certified_key(identity)?;
-        let paths = config.certificate.clone().zip(config.key.clone());
-        let files = paths.map(|(certificate, key)| IdentityFiles { certificate, key });
+        let files = config.certificate.clone().zip(config.key.clone());
         Ok(Arc::new(Self { current: RwLock::new(announced.clone()), announced, files }))
     }
 
@@ -179,19 +163,18 @@ impl ServerCertificate {
 
     /// Follows the files. While they are unreadable or do not fit together, the certificate in use stays.
     pub(super) async fn watch_for_renewal(self: Arc<Self>) -> Infallible {
-        let Some(files) = &self.files else { match std::future::pending::<Infallible>().await {} };
+        let Some(files @ (path, _)) = &self.files else { match std::future::pending::<Infallible>().await {} };
         let mut reported = None;
         loop {
             tokio::time::sleep(CHECK_PERIOD).await;
             let this = self.clone();
-            let certificate = files.certificate.clone();
-            let key = files.key.clone();
+            let (certificate, key) = files.clone();
             let renewed = cresset_tasks::spawn_blocking(move || this.reload_if_changed(&certificate, &key)).await;
 
             // A lasting problem is logged only once.
             let problem = renewed.ok().and_then(Result::err).map(format_with_cause);
             if problem.is_some() && problem != reported {
-                let path = files.certificate.display();
+                let path = path.display();
                 let error = problem.as_deref();
                 tracing::warn!(%path, error, "the HTTPS certificate was not renewed; the previous one stays in use");
             }

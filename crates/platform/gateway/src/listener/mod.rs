@@ -28,7 +28,7 @@ use futures::future::BoxFuture;
 use rustls::crypto::CryptoProvider;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{Acceptor, ClientHello, WebPkiClientVerifier};
-use rustls::{RootCertStore, ServerConfig, ServerConnection, version};
+use rustls::{RootCertStore, ServerConfig, version};
 use tokio::net::TcpStream;
 use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -146,7 +146,7 @@ impl Listener {
         // Behind a reverse proxy, take the client's address from the proxy's header. This layer is outermost and runs
         // first, so that an address forwarded by another process of this hub takes precedence.
         if let Some(proxy) = self.reverse_proxy {
-            routes = proxy.add_middleware(routes);
+            routes = routes.layer(from_fn_with_state(Arc::new(proxy), restore_addresses_and_limit_requests));
         }
         let service = routes.into_make_service_with_connect_info::<SocketAddr>();
 
@@ -256,20 +256,16 @@ impl<S: Send + 'static> Accept<TcpStream, S> for TlsAcceptor {
         Box::pin(async move {
             let (stream, service) = admission.await?;
             let stream = tokio::time::timeout(timeout, configs.accept(stream)).await??;
-            let info = describe_connection(stream.get_ref().1);
+
+            let connection = stream.get_ref().1;
+            let certificates = connection.peer_certificates().unwrap_or_default();
+            let mut info = TlsInfo::default();
+            info.server_name = connection.server_name().map(str::to_owned);
+            info.alpn_protocol = connection.alpn_protocol().map(<[u8]>::to_vec);
+            info.peer_certificates = certificates.iter().map(|certificate| certificate.to_vec()).collect();
             Ok((stream, AddExtension::new(service, Arc::new(info))))
         })
     }
-}
-
-fn describe_connection(connection: &ServerConnection) -> TlsInfo {
-    let certificates = connection.peer_certificates().unwrap_or_default();
-
-    let mut info = TlsInfo::default();
-    info.server_name = connection.server_name().map(str::to_owned);
-    info.alpn_protocol = connection.alpn_protocol().map(<[u8]>::to_vec);
-    info.peer_certificates = certificates.iter().map(|certificate| certificate.to_vec()).collect();
-    info
 }
 
 struct ReverseProxy {
@@ -290,10 +286,6 @@ impl ReverseProxy {
             proxies: TrustedProxies::new(&config.trusted_proxies),
             connections: connections.clone(),
         })
-    }
-
-    fn add_middleware(self, routes: Router) -> Router {
-        routes.layer(from_fn_with_state(Arc::new(self), restore_addresses_and_limit_requests))
     }
 }
 

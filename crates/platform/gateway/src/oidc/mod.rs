@@ -7,7 +7,7 @@ mod keys;
 use std::sync::Arc;
 
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
+use jsonwebtoken::{Validation, decode, decode_header};
 use serde_json::{Map, Value};
 use thiserror::Error;
 
@@ -149,13 +149,8 @@ impl TokenVerifier {
             return Err(TokenError::Signature);
         }
 
-        let rules = self.build_validation_rules(header.alg, issuer);
-        Ok(decode::<Map<String, Value>>(token, &key.key, &rules)?.claims)
-    }
-
-    /// Returns rules that require a currently valid token from `issuer` for one of this hub's audiences.
-    fn build_validation_rules(&self, algorithm: Algorithm, issuer: &str) -> Validation {
-        let mut rules = Validation::new(algorithm);
+        // The token must be valid now, come from `issuer`, and name one of this hub's audiences.
+        let mut rules = Validation::new(header.alg);
         rules.leeway = LEEWAY_S;
         rules.validate_nbf = true;
         rules.set_issuer(&[issuer]);
@@ -163,7 +158,7 @@ impl TokenVerifier {
         let audiences = std::iter::once(&self.settings.audience).chain(&self.settings.assistant_audience);
         rules.set_audience(&Vec::from_iter(audiences));
         rules.set_required_spec_claims(&["exp", "iss", "aud"]);
-        rules
+        Ok(decode::<Map<String, Value>>(token, &key.key, &rules)?.claims)
     }
 }
 

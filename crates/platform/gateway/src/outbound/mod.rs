@@ -103,10 +103,7 @@ impl OutboundClient {
         // Names are checked by the resolver, which never sees a literal address.
         allow_list.check_ip_literal(&base)?;
 
-        let proxy = match &egress.proxy {
-            Some(proxy_address) => Some(parse_proxy_url(proxy_address)?),
-            None => None,
-        };
+        let proxy = egress.proxy.as_deref().map(parse_proxy_url).transpose()?;
         let proxy_host = proxy.as_ref().and_then(|url| url.host_str().map(str::to_owned));
 
         let resolver = Arc::new(allow_list::AllowListResolver { allow_list: allow_list.clone(), proxy: proxy_host });

@@ -69,7 +69,12 @@ pub(super) async fn create_withdrawal(
 
     let body = axum::body::to_bytes(body, REQUEST_BYTES_MAX).await;
     let body = body.map_err(|_| HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "The request is too long."))?;
-    let request = parse_request(&body, &caller)?;
+
+    let NewWithdrawal { uuid, class, reason } = serde_json::from_slice(&body)
+        .map_err(|error| HttpError::bad_request(format!("Send `uuid`, `class` and `reason` as JSON: {error}.")))?;
+    let uuid = ObjectUuid::parse_hyphenated(&uuid).map_err(|_| HttpError::bad_request("Invalid UUID."))?;
+    let class = parse_class(&class).map_err(HttpError::bad_request)?;
+    let request = caller.build_withdrawal_request(uuid, class, &reason);
 
     let Some(withdrawal) = withdraw_if_permitted(state, caller, request).await? else {
         // Respond identically whether the object is absent, hidden or owned by somebody else.
@@ -97,14 +102,6 @@ async fn withdraw_if_permitted(
     };
 
     cresset_tasks::spawn_blocking(withdraw).await.map_err(|error| HttpError::internal(&error))?
-}
-
-fn parse_request(body: &[u8], caller: &Caller) -> Result<LocalWithdrawalRequest, HttpError> {
-    let NewWithdrawal { uuid, class, reason } = serde_json::from_slice(body)
-        .map_err(|error| HttpError::bad_request(format!("Send `uuid`, `class` and `reason` as JSON: {error}.")))?;
-    let uuid = ObjectUuid::parse_hyphenated(&uuid).map_err(|_| HttpError::bad_request("Invalid UUID."))?;
-    let class = parse_class(&class).map_err(HttpError::bad_request)?;
-    Ok(caller.build_withdrawal_request(uuid, class, &reason))
 }
 
 /// Whether the caller's organisation owns the object, and no gateway forbids this account to withdraw it.

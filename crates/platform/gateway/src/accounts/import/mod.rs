@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_hub::access::AccountId;
 use cresset_interop::Row;
-use cresset_interop::assets::{Asset, Assets};
+use cresset_interop::assets::Asset;
 use cresset_interop::spreadsheet::{list_items, name_key, quote};
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::{GroupId, ObjectUuid, UnixSeconds};
@@ -157,7 +157,7 @@ impl<'a> AccountImporter<'a> {
 
     /// Applies all rows to `edit`, which must be discarded after an error.
     fn apply_all_rows(mut self, edit: &mut AccountTransaction) -> Result<ImportReport, AccountError> {
-        compute_key_expiry(self.now, self.options.days)?;
+        compute_key_expiry(self.now, self.options.days, false)?;
         let table = self.table;
         let mut faults: Vec<RowError> = table.rows.iter().filter_map(|row| self.apply_row(edit, row).err()).collect();
         faults.extend(self.set_assets_and_collect_errors(edit));
@@ -183,7 +183,11 @@ impl<'a> AccountImporter<'a> {
         let is_new = transaction.index().get(&account.id).is_none();
         let needs_rotation = first_line.is_none() && self.options.new_keys && account.is_enabled();
         if is_new || needs_rotation {
-            key = Some(self.issue_key(&mut account).map_err(row_error)?);
+            let scope = to_key_scope(self.options.read_only);
+            let (secret, entry) = generate_key_with_lifetime(self.now, self.options.days, scope).map_err(row_error)?;
+            let revoke_at_once = false;
+            add_key_and_expire_old(&mut account, entry, self.now, revoke_at_once);
+            key = Some(secret);
         }
 
         transaction.validate_and_upsert(account.clone()).map_err(row_error)?;
@@ -193,15 +197,6 @@ impl<'a> AccountImporter<'a> {
         let listed = ImportedAccountState { line: row.line, organisation, assets: BTreeSet::new(), key };
         self.listed.entry(account.id).or_insert(listed).assets.extend(assets);
         Ok(())
-    }
-
-    /// Gives the account a new API key, and returns the secret.
-    fn issue_key(&self, account: &mut Account) -> Result<ApiKey, AccountError> {
-        let (secret, entry) =
-            generate_key_with_lifetime(self.now, self.options.days, to_key_scope(self.options.read_only))?;
-        let revoke_at_once = false;
-        add_key_and_expire_old(account, entry, self.now, revoke_at_once);
-        Ok(secret)
     }
 
     /// Writes one row of an imported spreadsheet into `account`, and returns the assets (networks, domains and
@@ -228,27 +223,16 @@ impl<'a> AccountImporter<'a> {
                 continue;
             }
 
-            match first_line {
-                Some(line) => self.set_field_rejecting_change(account, cell, line)?,
-                None => self.set_field(account, cell).map_err(|error| cell.row_error(error))?,
+            // A later row of an account may repeat a value, but not change it.
+            let earlier = first_line.map(|line| (line, account.clone()));
+            self.set_field(account, cell).map_err(|error| cell.row_error(error))?;
+            if let Some((line, before)) = earlier
+                && before != *account
+            {
+                return Err(cell.row_error(format!("line {line} has the same account with another value")));
             }
         }
         Ok(assets)
-    }
-
-    /// Applies a cell of an account's later row, which may repeat the value from `line` but not change it.
-    fn set_field_rejecting_change(
-        &self,
-        account: &mut Account,
-        cell: AccountImportCell<'_>,
-        line: usize,
-    ) -> Result<(), RowError> {
-        let before = account.clone();
-        self.set_field(account, cell).map_err(|error| cell.row_error(error))?;
-        if before != *account {
-            return Err(cell.row_error(format!("line {line} has the same account with another value")));
-        }
-        Ok(())
     }
 
     /// Finds a row's account by id, or else by organisation and name. Creates a new account if the name is unknown.
@@ -393,19 +377,16 @@ impl<'a> AccountImporter<'a> {
                 errors.push(RowError::new(other.line, reason));
             }
 
-            if let Err(error) = edit.set_assets(first.organisation, self.merge_assets(first)) {
+            // The organisation keeps its old assets of the kinds for which the table has no column.
+            let old = self.before.assets_of(&first.organisation).into_iter().flat_map(|old| old.entries());
+            let retained = old.filter(|asset| !self.table.has_column(CsvColumn::Assets(asset.kind())));
+            let assets = retained.chain(&first.assets).cloned().collect();
+            if let Err(error) = edit.set_assets(first.organisation, assets) {
                 errors.push(RowError::new(first.line, error));
             }
         }
 
         errors
-    }
-
-    /// Returns the listed assets, and the organisation's old ones of the kinds for which the table has no column.
-    fn merge_assets(&self, listed: &ImportedAccountState) -> Assets {
-        let old = self.before.assets_of(&listed.organisation).into_iter().flat_map(|old| old.entries());
-        let retained = old.filter(|asset| !self.table.has_column(CsvColumn::Assets(asset.kind())));
-        retained.chain(&listed.assets).cloned().collect()
     }
 
     /// Tells the operator what a spreadsheet import changes: how many accounts are created, updated and unchanged,
@@ -422,7 +403,8 @@ impl<'a> AccountImporter<'a> {
 
         for (id, listed) in &self.listed {
             let Some(account) = after.get(id) else { continue };
-            count_key_and_missing_assets(&mut report, account, listed);
+            report.keys += usize::from(listed.key.is_some());
+            report.without_assets += usize::from(account.needs_assets());
 
             match self.before.get(&account.id) {
                 Some(old) if old == account => {
@@ -434,24 +416,22 @@ impl<'a> AccountImporter<'a> {
             }
 
             // Only new and changed accounts are reported one by one.
-            self.count_new_products(listed, &mut new_products);
+            let known = self.before.assets_of(&listed.organisation);
+            for asset in listed.assets.iter().filter(|asset| !known.is_some_and(|known| known.has(asset))) {
+                if let Asset::Product(text) = asset {
+                    *new_products.entry(text.as_str()).or_default() += 1;
+                }
+            }
             report.accounts.push(self.describe_account(account, listed));
         }
 
         // We went through the accounts by id. Show them in the order of the spreadsheet.
         report.accounts.sort_unstable_by_key(|account| account.line);
-        report.products = rank_products_by_account_count(new_products);
-        report
-    }
 
-    /// Counts each listed product that the account's organisation did not have before.
-    fn count_new_products<'l>(&self, listed: &'l ImportedAccountState, counts: &mut BTreeMap<&'l str, usize>) {
-        let known = self.before.assets_of(&listed.organisation);
-        for asset in listed.assets.iter().filter(|asset| !known.is_some_and(|known| known.has(asset))) {
-            if let Asset::Product(text) = asset {
-                *counts.entry(text.as_str()).or_default() += 1;
-            }
-        }
+        let mut products = Vec::from_iter(new_products);
+        products.sort_by_key(|(_, accounts)| std::cmp::Reverse(*accounts));
+        report.products = products.into_iter().map(|(text, _)| text.to_owned()).collect();
+        report
     }
 
     /// Describes a new or changed account for the report.
@@ -473,23 +453,6 @@ impl<'a> AccountImporter<'a> {
             key,
         }
     }
-}
-
-/// Counts an account's new key, and whether it lacks assets.
-fn count_key_and_missing_assets(report: &mut ImportReport, account: &Account, listed: &ImportedAccountState) {
-    if listed.key.is_some() {
-        report.keys += 1;
-    }
-    if account.needs_assets() {
-        report.without_assets += 1;
-    }
-}
-
-/// Lists the products by their number of accounts, highest first.
-fn rank_products_by_account_count(counts: BTreeMap<&str, usize>) -> Vec<String> {
-    let mut products = Vec::from_iter(counts);
-    products.sort_by_key(|(_, accounts)| std::cmp::Reverse(*accounts));
-    products.into_iter().map(|(text, _)| text.to_owned()).collect()
 }
 
 fn find_constituent(index: &AccountIndex, id: &AccountId) -> Option<Account> {
