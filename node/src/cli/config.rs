@@ -14,7 +14,7 @@ use cresset_protocol::diagnostic::Diagnostic;
 use cresset_token::KeyStoreConfig;
 use serde::Serialize;
 
-use crate::cli::error::{NodeCommandResult, NodeError};
+use crate::cli::error::NodeCommandResult;
 use crate::cli::run::preflight;
 use crate::config::{Config, ConfigError, DEFAULT_PATH};
 
