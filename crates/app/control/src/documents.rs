@@ -142,16 +142,6 @@ struct ImportTally {
     valid_bytes: usize,
 }
 
-impl ImportTally {
-    fn record_format(&mut self, name: &str) {
-        if name == "misp" {
-            self.has_misp = true;
-        } else {
-            self.has_other_format = true;
-        }
-    }
-}
-
 impl ValidatedFiles {
     /// Reads and validates the files and folders given to `cresset publish`, before anything is sent to the hub. An
     /// invalid file is normally listed in `failed`, and the others go ahead. If any file is in MISP format,
@@ -186,13 +176,21 @@ impl ValidatedFiles {
         let content = files::read_file_or_stdin(path, DOCUMENT_BYTES_MAX)?;
         let imported = self.convert_file_to_document(content, path);
         if let Ok((document, _)) = &imported {
-            tally.record_format(document.name);
+            tally.has_misp |= document.name == "misp";
+            tally.has_other_format |= document.name != "misp";
         }
 
         match imported.and_then(|imported| validate_document(path, imported)) {
-            Ok(document) => {
+            Ok(mut document) => {
                 tally.valid_bytes += document.bytes;
-                self.add_file(document, tally.valid_bytes)?;
+                document.inputs = inputs::read_sidecar(path)?;
+
+                // To bound memory, later files are read again before they are sent. A pipe cannot be read twice.
+                let exceeds_cache = !self.files.is_empty() && tally.valid_bytes > BATCH_BYTES;
+                if exceeds_cache && path.is_file() && path != Path::new("-") {
+                    document.text = None;
+                }
+                self.files.push(document);
             }
             Err(error) => self.failed.push(file_intake_error(path, &error)),
         }
@@ -202,20 +200,6 @@ impl ValidatedFiles {
     /// Removes and returns the error of the first invalid file, if there is one.
     fn fail_with_first_file_error(&mut self) -> Result<(), CommandError> {
         if self.failed.is_empty() { Ok(()) } else { Err(self.failed.remove(0)) }
-    }
-
-    /// Adds a valid file. `total_bytes` is the size of all valid files so far, including this one.
-    fn add_file(&mut self, mut document: ValidatedFile, total_bytes: usize) -> Result<(), CommandError> {
-        let path = &document.path;
-        document.inputs = inputs::read_sidecar(path)?;
-
-        // To bound memory, later files are read again before they are sent. A pipe cannot be read twice.
-        let exceeds_cache = !self.files.is_empty() && total_bytes > BATCH_BYTES;
-        if exceeds_cache && path.is_file() && path != Path::new("-") {
-            document.text = None;
-        }
-        self.files.push(document);
-        Ok(())
     }
 
     fn convert_file_to_document(&self, file: Vec<u8>, path: &Path) -> Result<DocumentWithLayout<'_>, IntakeError> {
@@ -463,21 +447,15 @@ fn find_files_by_ending(root: &Path, endings: &[&str], with_subfolders: bool) ->
             }
 
             // Check the limit on the way, so that a huge tree fails early.
-            check_file_count(root, files.len())?;
+            if files.len() > FILES_MAX {
+                let cause = format!("it has more than {FILES_MAX} files");
+                return Err(CommandError::input_error(root, cause, "publish it in parts"));
+            }
         }
     }
 
     files.sort();
     Ok(files)
-}
-
-/// Refuses a folder with more files than one command may publish.
-fn check_file_count(root: &Path, count: usize) -> Result<(), CommandError> {
-    if count > FILES_MAX {
-        let cause = format!("it has more than {FILES_MAX} files");
-        return Err(CommandError::input_error(root, cause, "publish it in parts"));
-    }
-    Ok(())
 }
 
 /// Returns a name in lower case and without `.gz`, or `None` for a hidden file or a feed's manifest.

@@ -108,7 +108,16 @@ fn render_document(document: &DocumentView) -> String {
     let unmarked = "no marking of its own, each member is marked separately";
     let own = document.marking.as_ref().map_or(unmarked, |own| own.words.as_str());
     let heading = format!("{} {}: {}\n", document.format, escape_untrusted(&document.name), escape_untrusted(own));
-    heading + &render_elements(document) + &render_warnings(document)
+
+    let mut warnings = Table::new(2);
+    for warning in document.warnings.iter().take(LINES_MAX) {
+        warnings.add_row(["!", warning]);
+    }
+    if document.warnings.len() > LINES_MAX {
+        warnings.add_row(["!", &format!("{} more, see --json", document.warnings.len() - LINES_MAX)]);
+    }
+
+    heading + &render_elements(document) + &warnings.render()
 }
 
 /// Renders a row for each marking, with the number and the first names of the elements that have it.
@@ -127,18 +136,6 @@ fn render_elements(document: &DocumentView) -> String {
     table.render()
 }
 
-/// Renders a document's first warnings, and counts the others.
-fn render_warnings(document: &DocumentView) -> String {
-    let mut warnings = Table::new(2);
-    for warning in document.warnings.iter().take(LINES_MAX) {
-        warnings.add_row(["!", warning]);
-    }
-    if document.warnings.len() > LINES_MAX {
-        warnings.add_row(["!", &format!("{} more, see --json", document.warnings.len() - LINES_MAX)]);
-    }
-    warnings.render()
-}
-
 /// Maximum number of warnings to print.
 const LINES_MAX: usize = 20;
 
@@ -148,7 +145,12 @@ const NAMES_MAX: usize = 4;
 fn describe_marking(marking: &Marking) -> String {
     let mut parts = vec![describe_tlp(marking), marking.pap.to_string()];
     parts.extend(describe_groups(marking));
-    parts.extend(marking.identifier_role.and_then(describe_identifier_role).map(str::to_owned));
+    match marking.identifier_role {
+        None | Some(IdentifierRole::Attacker) => {}
+        Some(IdentifierRole::Unknown) => parts.push("may identify a person".to_owned()),
+        Some(IdentifierRole::Bystander) => parts.push("identifies a bystander".to_owned()),
+        Some(IdentifierRole::Victim) => parts.push("identifies a victim".to_owned()),
+    }
 
     if marking.strip_attribution {
         parts.push("source not to be named".to_owned());
@@ -184,16 +186,6 @@ fn describe_groups(marking: &Marking) -> Option<String> {
     }
     let uuids: Vec<_> = groups.iter().map(|group| ObjectUuid(group.0).hyphenated()).collect();
     Some(format!("sharing group {} only", uuids.join(" or ")))
-}
-
-/// Says whom a value identifies, unless that is the attacker.
-fn describe_identifier_role(role: IdentifierRole) -> Option<&'static str> {
-    match role {
-        IdentifierRole::Attacker => None,
-        IdentifierRole::Unknown => Some("may identify a person"),
-        IdentifierRole::Bystander => Some("identifies a bystander"),
-        IdentifierRole::Victim => Some("identifies a victim"),
-    }
 }
 
 fn reason_code(reason: HeldReason) -> &'static str {

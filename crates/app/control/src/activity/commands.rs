@@ -69,24 +69,29 @@ fn render_report(report: &ActivityReport) -> String {
     };
 
     let mut text = format!("Activity of {}{name} since {since}\n", report.account);
-    text.push_str(&render_uses(report));
-    if report.objects.is_empty() && report.bulk_reads.is_empty() {
-        text.push_str("\nNo write, and no read of an object that is TLP:AMBER or stricter, is on record.\n");
-    }
-    text.push_str(&render_objects(&report.objects));
-    text.push_str(&render_bulk_reads(report));
-    text.push_str(&render_changes(report));
-    text + &format_warning_lines(&list_warnings(report))
-}
 
-fn render_uses(report: &ActivityReport) -> String {
     let mut table = Table::with_heading(2, &["address", "credential", "result", "first", "last", "requests"]);
     for line in &report.uses {
         let [first, last, times] = format_occurrences(line.when);
         let result = if line.refused { "refused" } else { "accepted" };
         table.add_row([&line.address, &line.credential, result, &first, &last, &times]);
     }
-    render_unless_empty("Addresses", &table, report.uses.len())
+    text.push_str(&render_unless_empty("Addresses", &table, report.uses.len()));
+
+    if report.objects.is_empty() && report.bulk_reads.is_empty() {
+        text.push_str("\nNo write, and no read of an object that is TLP:AMBER or stricter, is on record.\n");
+    }
+    text.push_str(&render_objects(&report.objects));
+    text.push_str(&render_bulk_reads(report));
+
+    let mut table = Table::with_heading(2, &["first", "last", "times", "what"]);
+    for line in &report.changes {
+        let [first, last, times] = format_occurrences(line.when);
+        table.add_row([&first, &last, &times, &line.what]);
+    }
+    text.push_str(&render_unless_empty("Orders and requests for changes", &table, report.changes.len()));
+
+    text + &format_warning_lines(&list_warnings(report))
 }
 
 /// Lists the objects by origin, because each origin has to be told.
@@ -129,15 +134,6 @@ fn render_bulk_reads(report: &ActivityReport) -> String {
         text.push_str(&format!("To see what they can have drawn on, by today's rights and objects:\n  {command}\n"));
     }
     text
-}
-
-fn render_changes(report: &ActivityReport) -> String {
-    let mut table = Table::with_heading(2, &["first", "last", "times", "what"]);
-    for line in &report.changes {
-        let [first, last, times] = format_occurrences(line.when);
-        table.add_row([&first, &last, &times, &line.what]);
-    }
-    render_unless_empty("Orders and requests for changes", &table, report.changes.len())
 }
 
 fn render_unless_empty(title: &str, table: &Table, rows: usize) -> String {

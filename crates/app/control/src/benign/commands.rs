@@ -1,6 +1,6 @@
 //! `cresset blocklist benign`: values that are kept out of block lists and detection streams.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cresset_api::client::{ClientError, ControlClient};
@@ -101,11 +101,13 @@ fn import_lists(
     output: Output,
 ) -> CommandResult {
     let lists = find_list_files(paths)?;
+    let query = super::ImportQuery { reason: options.reason.clone(), expires_in_s: options.expires };
 
     let mut answer = BenignResponse::default();
     let mut exit_code = ExitCode::Ok;
     for path in &lists {
-        match import_list(client, path, options) {
+        let list = files::read_file_or_stdin(path, LIST_BYTES_MAX);
+        match list.and_then(|list| Ok(client.upload(super::IMPORT, &query, list)?)) {
             Ok(imported) => {
                 answer.entries.extend(imported.entries);
                 answer.warnings.extend(imported.warnings);
@@ -126,16 +128,6 @@ fn import_lists(
         format!("Imported:\n{}{}", render_entry_table(&answer.entries), format_warning_lines(&answer.warnings))
     });
     Ok(exit_code)
-}
-
-/// Uploads one list of benign values.
-fn import_list(
-    client: &ControlClient,
-    path: &Path,
-    options: &BenignEntryArguments,
-) -> Result<BenignResponse, CommandError> {
-    let query = super::ImportQuery { reason: options.reason.clone(), expires_in_s: options.expires };
-    Ok(client.upload(super::IMPORT, &query, files::read_file_or_stdin(path, LIST_BYTES_MAX)?)?)
 }
 
 /// Replaces each directory with the warning lists in it. A directory without any is an error.

@@ -61,7 +61,21 @@ fn change_own_contacts(
     _: &Call,
     request: ContactsRequest,
 ) -> Result<ContactsResponse, ServiceError> {
-    let contacts = control.resolve_new_contacts(request)?;
+    let contacts = match request {
+        ContactsRequest::State { contacts } if contacts.is_empty() => {
+            return Err(ServiceError::usage_error("the contact list is empty")
+                .with_hint("to remove all contacts, run `cresset peer contacts erase`"));
+        }
+        ContactsRequest::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
+        ContactsRequest::Renew => match control.load_own_card()? {
+            Some(card) if !card.contacts.is_empty() => card.contacts,
+            _ => {
+                return Err(ServiceError::not_found_with_message("this hub has not set any contacts").with_hint(STATE));
+            }
+        },
+        ContactsRequest::Erase => Vec::new(),
+    };
+
     let card = ContactCard { confirmed: control.log.now(), contacts };
     card.check().map_err(ServiceError::usage_error)?;
     contacts::set_own_card(&control.sync, &card.to_bytes())?;
@@ -86,7 +100,10 @@ fn export_encrypted_contacts(
         return Err(ServiceError::usage_error(format!("`{to}` is listed as {role}, which may not read contacts")));
     }
 
-    let directory = control.load_directory()?;
+    let stored = control.log.load_trusted_contacts()?;
+    let cards =
+        stored.iter().map(|stored| Ok((stored.hub, parse_card(stored)?))).collect::<Result<_, ServiceError>>()?;
+    let directory = ContactDirectory { cards };
 
     // Encrypt to the associate's public key. `info` binds the result to the consortium, the sender and the recipient,
     // so that it does not decrypt under other names. There is no further associated data.
@@ -106,35 +123,6 @@ fn export_encrypted_contacts(
 const CONFIRM_SECONDS: u64 = 180 * SECONDS_PER_DAY;
 
 impl ContactService {
-    /// Returns the contacts that this hub is to have after a request.
-    fn resolve_new_contacts(&self, request: ContactsRequest) -> Result<Vec<Contact>, ServiceError> {
-        let contacts = match request {
-            ContactsRequest::State { contacts } if contacts.is_empty() => {
-                return Err(ServiceError::usage_error("the contact list is empty")
-                    .with_hint("to remove all contacts, run `cresset peer contacts erase`"));
-            }
-            ContactsRequest::State { contacts } => contacts.into_iter().map(Contact::from).collect(),
-            ContactsRequest::Renew => match self.load_own_card()? {
-                Some(card) if !card.contacts.is_empty() => card.contacts,
-                _ => {
-                    return Err(
-                        ServiceError::not_found_with_message("this hub has not set any contacts").with_hint(STATE)
-                    );
-                }
-            },
-            ContactsRequest::Erase => Vec::new(),
-        };
-        Ok(contacts)
-    }
-
-    /// Loads the contact cards of all hubs.
-    fn load_directory(&self) -> Result<ContactDirectory, ServiceError> {
-        let stored = self.log.load_trusted_contacts()?;
-        let cards =
-            stored.iter().map(|stored| Ok((stored.hub, parse_card(stored)?))).collect::<Result<_, ServiceError>>()?;
-        Ok(ContactDirectory { cards })
-    }
-
     /// The contacts of all hubs, sorted by country.
     pub fn list_contacts(&self) -> Result<ContactsResponse, ServiceError> {
         let roster = self.log.membership.snapshot().roster.clone();

@@ -103,13 +103,24 @@ pub fn render_contribution(answer: &ContributionResponse) -> String {
 
     // Only MISP events have no media type, and only their authors can read why they were refused.
     let refusal = if media_type.is_some() { "deletes it" } else { "rejects it and tells its author why" };
+
+    let mut units = Table::with_heading(0, &["unit", "tlp", "what", "value"]);
+    for contributed in &answer.units {
+        units.add_row([
+            &format!("#{}", contributed.unit.position),
+            &contributed.unit.tlp,
+            &contributed.unit.label,
+            &contributed.value,
+        ]);
+    }
+
     format!(
         "{}\n{}\nWhat you can do\n\
              * `cresset review contribution approve {id} --dry-run` says who would get what\n\
              * `cresset review contribution approve {id}` publishes it\n\
              * `cresset review contribution reject {id} --reason ...` {refusal}\n",
         render_metadata_table(answer),
-        render_units(answer)
+        units.render()
     )
 }
 
@@ -133,20 +144,6 @@ fn render_metadata_table(answer: &ContributionResponse) -> String {
         facts.add_row(["UUID", "already used by another owner's object: reject this contribution. Do not mention that object to the author, who may not be allowed to see it"]);
     }
     facts.render()
-}
-
-/// Renders a row for each unit of a contribution.
-fn render_units(answer: &ContributionResponse) -> String {
-    let mut units = Table::with_heading(0, &["unit", "tlp", "what", "value"]);
-    for contributed in &answer.units {
-        units.add_row([
-            &format!("#{}", contributed.unit.position),
-            &contributed.unit.tlp,
-            &contributed.unit.label,
-            &contributed.value,
-        ]);
-    }
-    units.render()
 }
 
 fn render_refusal(line: &ContributionSummary) -> String {

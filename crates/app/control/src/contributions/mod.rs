@@ -14,7 +14,6 @@ use cresset_gateway::submissions::{Submission, SubmissionQueue};
 use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
-use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{PublishResponse, UnitLabel};
 use cresset_hub::publish::{Publisher, parse_and_mark_single_object};
@@ -122,7 +121,17 @@ impl ContributionService {
 
         let mut replaced = Vec::new();
         for content in self.publisher.find_replaced_content(summary.media_type.as_deref(), native)? {
-            let owner = describe_owner(content.owner, &membership, &organisation_names);
+            let owner = match content.owner {
+                Owner::Operator => "this hub's operators".to_owned(),
+                Owner::Hub(id) => match membership.roster.hub(&id) {
+                    Some(hub) => hub.domain.clone(),
+                    None => id.to_string(),
+                },
+                Owner::Organisation(uuid) => match organisation_names.get(&uuid) {
+                    Some(&name) => name.clone(),
+                    None => "a polled source or former account".to_owned(),
+                },
+            };
             let foreign = match contributor {
                 Some(contributor) => !contributor.may_change(content.owner),
                 // A MISP event replaces only itself, and its summary already says whether someone else owns it.
@@ -231,25 +240,6 @@ impl ContributionService {
                 String::new(),
             );
         }
-    }
-}
-
-/// Names the owner of stored content for an operator.
-fn describe_owner(
-    owner: Owner,
-    membership: &MembershipSnapshot,
-    organisation_names: &BTreeMap<ObjectUuid, &String>,
-) -> String {
-    match owner {
-        Owner::Operator => "this hub's operators".to_owned(),
-        Owner::Hub(id) => match membership.roster.hub(&id) {
-            Some(hub) => hub.domain.clone(),
-            None => id.to_string(),
-        },
-        Owner::Organisation(uuid) => match organisation_names.get(&uuid) {
-            Some(&name) => name.clone(),
-            None => "a polled source or former account".to_owned(),
-        },
     }
 }
 

@@ -11,16 +11,17 @@ use cresset_hub::state::file_names::is_state_file;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::state::journal;
 use cresset_hub::suppression::{copy_to_backups, count_entries_in_backups};
+use cresset_hub::tables::Table;
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{LogId, UnixSeconds};
-use cresset_hub::tables::Table;
-use cresset_provenance::backup::{BackupCheck, BackupManifest, BackupOutcome, RestoreOutcome, discard_unfinished_backups, latest, other_key_copies, prune_backups, verify_backup};
+use cresset_provenance::backup::{
+    BackupCheck, BackupManifest, BackupOutcome, RestoreOutcome, discard_unfinished_backups, latest, other_key_copies,
+    prune_backups, verify_backup,
+};
 use cresset_provenance::{Store, StoreError};
 
 use super::types::{BackupResponse, PrunedBackups};
-
-
 
 /// Directories next to the database that are also backed up: roster and certificates, wrapped keys, accounts.
 const FOLDERS: [&str; 3] = ["roster", "keys", "national"];
@@ -279,17 +280,9 @@ fn list_directory_warnings(directory: &Path, name: &str) -> Result<Vec<String>, 
 
 /// Warnings about data that a restore did not recover, and about later decisions that it undid.
 pub fn list_restore_warnings(restored: &RestoreOutcome, data_dir: &Path) -> Vec<String> {
-    [
-        describe_missing_data(restored, data_dir),
-        describe_undone_decisions(restored),
-        list_restored_file_warnings(restored),
-    ]
-    .concat()
-}
-
-/// Warns of what is neither in the backup nor left on this disk.
-fn describe_missing_data(restored: &RestoreOutcome, data_dir: &Path) -> Vec<String> {
     let mut warnings = Vec::new();
+
+    // Some data is neither in the backup nor left on this disk.
     if !restored.manifest.has_data_keys() && !data_dir.join("erase/kek").exists() {
         warnings.push(
             "this backup has no data keys, and erase/ is gone: its objects and drafts cannot be read. Before you start the hub, put a \
@@ -306,16 +299,13 @@ fn describe_missing_data(restored: &RestoreOutcome, data_dir: &Path) -> Vec<Stri
                 .to_owned(),
         );
     }
-    warnings
-}
 
-/// Lists the commands that an operator must repeat, because the restore undid them.
-fn describe_undone_decisions(restored: &RestoreOutcome) -> Vec<String> {
-    let mut warnings = vec![
+    // The restore has undone later decisions.
+    warnings.push(
         "items that were pending at the time of the backup are pending again: repeat any later `review reject`, `review \
          answer`, `review contribution reject` and `object withdrawals confirm`"
             .to_owned(),
-    ];
+    );
     if restored.data_keys {
         warnings.push(
             "the data keys are those of the backup: repeat any later `peer contacts state`, `peer contacts erase` and \
@@ -323,12 +313,8 @@ fn describe_undone_decisions(restored: &RestoreOutcome) -> Vec<String> {
                 .to_owned(),
         );
     }
-    warnings
-}
 
-/// Lists the files that the restore left alone, moved aside or found damaged.
-fn list_restored_file_warnings(restored: &RestoreOutcome) -> Vec<String> {
-    let mut warnings = Vec::new();
+    // Some files were left alone, moved aside or found damaged.
     if !restored.kept.is_empty() {
         warnings.push(format!("kept as found on this disk, not taken from the backup: {}", restored.kept.join(", ")));
     }

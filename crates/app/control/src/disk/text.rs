@@ -4,7 +4,7 @@ use cresset_api::Table;
 use cresset_api::output::{format_byte_size, format_warning_lines, pluralise_count};
 use cresset_hub::text::escape_untrusted;
 
-use super::types::{ATTACHMENT_PART, BackupResponse, FsckFinding, FsckResponse, PrunedBackups, RepairResponse};
+use super::types::{ATTACHMENT_PART, BackupResponse, FsckFinding, FsckResponse, RepairResponse};
 
 /// Renders the result of a store check or repair.
 pub fn render_fsck(answer: &FsckResponse) -> String {
@@ -24,17 +24,13 @@ pub fn render_fsck(answer: &FsckResponse) -> String {
         text.push_str("No damage found.\n");
         return text;
     }
-    text + &render_findings(answer) + suggest_next_step(answer)
-}
 
-/// Renders the damage as a table, with advice on lost data keys.
-fn render_findings(answer: &FsckResponse) -> String {
     let mut table = Table::with_heading(0, &["log", "part", "leaves", "is", "remedy"]);
     for finding in &answer.findings {
         let log = finding.log.as_deref().unwrap_or("all");
         table.add_row([log, &finding.part, &format_leaf_range(finding), &finding.fault, &finding.remedy]);
     }
-    let mut text = table.render();
+    text.push_str(&table.render());
 
     if answer.findings.iter().any(FsckFinding::concerns_undecryptable_objects) {
         text.push_str(&format!(
@@ -44,7 +40,7 @@ fn render_findings(answer: &FsckResponse) -> String {
             answer.unreadable_objects
         ));
     }
-    text
+    text + suggest_next_step(answer)
 }
 
 /// Says what to do about the damage. A repair cannot recover attachments, so it is not suggested for them alone.
@@ -94,7 +90,10 @@ pub fn render_backup_summary(answer: &BackupResponse) -> String {
         );
     }
 
-    let pruning = answer.pruned.as_ref().map(render_pruning).unwrap_or_default();
+    let pruning = answer.pruned.as_ref().map(|pruned| {
+        format!("Deleted {}, and kept {}.\n", pluralise_count(pruned.deleted.len(), "old backup"), pruned.kept.len())
+    });
+    let pruning = pruning.unwrap_or_default();
     format!(
         "Backed up {} leaves of the own log and everything else: {} files, {}, of which {} are new, in {}/{}\n{pruning}\
          Keep the whole directory on another disk or machine. To restore it you also need the configuration and the \
@@ -107,10 +106,6 @@ pub fn render_backup_summary(answer: &BackupResponse) -> String {
         escape_untrusted(&answer.name),
         format_warning_lines(&answer.warnings)
     )
-}
-
-fn render_pruning(pruned: &PrunedBackups) -> String {
-    format!("Deleted {}, and kept {}.\n", pluralise_count(pruned.deleted.len(), "old backup"), pruned.kept.len())
 }
 
 /// Renders the result of a restore, with the next steps.

@@ -16,7 +16,7 @@ use cresset_hub::publish::{self, PlannedPublish};
 use cresset_hub::text::format_utc_time;
 use cresset_policy::explain::{DecisionExplanation, RuleExplanation, explain};
 use cresset_policy::release::ReleaseAudit;
-use cresset_policy::why_not::{ReleaseSuggestions, SuggestedChange, SuggestionBudget, why_not};
+use cresset_policy::why_not::{SuggestedChange, SuggestionBudget, why_not};
 use cresset_policy::{Engine, Outcome, PolicyBundle};
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
@@ -117,8 +117,13 @@ impl ExplainedRecipient {
     fn suggest_changes_for_target(&self, subject: ExplainTarget) -> Result<ExplainResponse, ServiceError> {
         let (planned, received) = match subject {
             ExplainTarget::Published(uuid) => {
-                let (planned, received) = self.replan_and_list_received_units(&uuid)?;
-                (planned, Some(received))
+                let published = PublishedVersion::load_newest(&self.explainer.publisher, &uuid)?;
+                let (parsed, parameters) = published.to_object_and_parameters()?;
+                let planned = publish::plan_already_marked_object(&self.explainer.publisher, parsed, &parameters)?;
+
+                let decided = self.find_releases_with_decision(&published);
+                let received = decided.iter().flat_map(|(release, at)| release.released_units(*at));
+                (planned, Some(BTreeSet::from_iter(received)))
             }
             ExplainTarget::Document(file, parameters) => (self.explainer.plan_file_release(file, &parameters)?, None),
         };
@@ -128,20 +133,6 @@ impl ExplainedRecipient {
             planned.iter().map(|planned| self.explain_withheld_units(planned, received.as_ref(), &mut budget));
         let answer = self.build_response(objects.collect::<Result<_, _>>()?);
         Ok(ExplainResponse { cut_short: budget.are_used_up(), ..answer })
-    }
-
-    /// Plans a published object again. Also returns the units that this hub has already received.
-    fn replan_and_list_received_units(
-        &self,
-        uuid: &ObjectUuid,
-    ) -> Result<(Vec<PlannedPublish>, BTreeSet<u32>), ServiceError> {
-        let published = PublishedVersion::load_newest(&self.explainer.publisher, uuid)?;
-        let (parsed, parameters) = published.to_object_and_parameters()?;
-        let planned = publish::plan_already_marked_object(&self.explainer.publisher, parsed, &parameters)?;
-
-        let decided = self.find_releases_with_decision(&published);
-        let received = decided.iter().flat_map(|(release, at)| release.released_units(*at));
-        Ok((planned, received.collect()))
     }
 
     fn build_response(&self, objects: Vec<ExplainedObject>) -> ExplainResponse {
@@ -238,7 +229,12 @@ impl ExplainedRecipient {
             let ways = match decision.outcome {
                 // Policy permits these units now, though an earlier release may have withheld them.
                 Outcome::Permit => vec![vec!["you publish it again".to_owned()]],
-                Outcome::Forbid => self.describe_ways_to_release(&decision, &suggestions),
+                Outcome::Forbid => suggestions
+                    .iter()
+                    .filter(|suggestion| suggestion.units == decision.units)
+                    .flat_map(|suggestion| &suggestion.ways)
+                    .map(|changes| changes.iter().map(|change| self.describe_change(change)).collect())
+                    .collect(),
             };
             if let Some(withheld) = narrow_to_withheld_units(decision, received) {
                 answers.push(ExplainedUnits { released: false, ways, ..to_explained_units(withheld, &labels) });
@@ -246,20 +242,6 @@ impl ExplainedRecipient {
         }
 
         Ok(ExplainedObject { published: received.is_some(), ..build_explained_object(table, &labels, answers) })
-    }
-
-    /// Describes each alternative set of changes that would release the units of a forbidding decision.
-    fn describe_ways_to_release(
-        &self,
-        decision: &DecisionExplanation,
-        suggestions: &[ReleaseSuggestions],
-    ) -> Vec<Vec<String>> {
-        suggestions
-            .iter()
-            .filter(|suggestion| suggestion.units == decision.units)
-            .flat_map(|suggestion| &suggestion.ways)
-            .map(|changes| changes.iter().map(|change| self.describe_change(change)).collect())
-            .collect()
     }
 
     /// Describes a suggested change, to complete the sentence "the hub would get this if ...".

@@ -34,7 +34,17 @@ pub(crate) fn render_suggestions(answer: &ExplainResponse) -> String {
         let mut section = render_heading(answer, object);
         for withheld in object.answers.iter().filter(|group| !group.released) {
             section.push_str(&format!("\n  held  {}\n", describe_units(withheld)));
-            section.push_str(&render_ways_to_release(withheld));
+
+            let mut table = Table::new(8);
+            for (number, changes) in withheld.ways.iter().enumerate() {
+                table.add_row([if number == 0 { "goes if" } else { "or if" }, &changes.join(", and ")]);
+            }
+            if withheld.ways.is_empty()
+                && let Some(rule) = withheld.reasons.first()
+            {
+                table.add_row(["stays", &format!("{}: {}", rule.id, rule.words)]);
+            }
+            section.push_str(&table.render());
         }
         sections.push(section);
     }
@@ -46,20 +56,6 @@ pub(crate) fn render_suggestions(answer: &ExplainResponse) -> String {
         );
     }
     text
-}
-
-/// Renders the alternative changes that would release the units or, if there are none, the rule that withholds them.
-fn render_ways_to_release(withheld: &ExplainedUnits) -> String {
-    let mut table = Table::new(8);
-    for (number, changes) in withheld.ways.iter().enumerate() {
-        table.add_row([if number == 0 { "goes if" } else { "or if" }, &changes.join(", and ")]);
-    }
-    if withheld.ways.is_empty()
-        && let Some(rule) = withheld.reasons.first()
-    {
-        table.add_row(["stays", &format!("{}: {}", rule.id, rule.words)]);
-    }
-    table.render()
 }
 
 fn render_heading(answer: &ExplainResponse, object: &ExplainedObject) -> String {
@@ -88,7 +84,11 @@ fn render_reasons(decision: &ExplainedUnits) -> String {
     // The deciding rule comes first.
     let mut reasons = decision.reasons.iter();
     if let Some(rule) = reasons.next() {
-        add_deciding_rule(&mut table, rule);
+        let clause = rule.clause.as_ref().map(|clause| format!(", clause {clause}")).unwrap_or_default();
+        table.add_row(["rule", &format!("{} ({}{clause}): {}", rule.id, rule.layer, rule.words)]);
+        if !rule.inputs.is_empty() {
+            table.add_row(["because", &format_inputs(&rule.inputs)]);
+        }
     }
     if let Some(at) = decision.decided_at {
         table.add_row(["decided", &format_utc_time(at)]);
@@ -103,15 +103,6 @@ fn render_reasons(decision: &ExplainedUnits) -> String {
     }
 
     table.render()
-}
-
-/// Adds a rule's source and text, and the facts that made it apply.
-fn add_deciding_rule(table: &mut Table, rule: &ExplainedRule) {
-    let clause = rule.clause.as_ref().map(|clause| format!(", clause {clause}")).unwrap_or_default();
-    table.add_row(["rule", &format!("{} ({}{clause}): {}", rule.id, rule.layer, rule.words)]);
-    if !rule.inputs.is_empty() {
-        table.add_row(["because", &format_inputs(&rule.inputs)]);
-    }
 }
 
 /// Formats inputs in the syntax of `cresset policy test` cases.

@@ -31,7 +31,7 @@ use cresset_provenance::{Store, StoreError};
 use cresset_timestamp::DIRECTORY;
 use serde_json::json;
 
-use super::confirmation::{ConfirmationSnapshot, LogConfirmation};
+use super::confirmation::ConfirmationSnapshot;
 use super::hub_filter::HubRecordFilter;
 use super::readme::{self, BundleReadme};
 use super::types::{ExportRequest, ExportResponse, TitleSelection, WAIT_S_MAX};
@@ -157,7 +157,17 @@ impl BundleExporter<'_> {
         };
 
         if request.archive {
-            self.add_readme(&mut bundle, &request, &export, scope.created, signed, confirmation.as_ref())?;
+            let readme = BundleReadme {
+                file_name: &export.path.file_name().unwrap_or_default().to_string_lossy(),
+                exporter: self.origin.domain(),
+                created: scope.created,
+                period: export.period,
+                hubs: &export.hubs,
+                is_signed: signed,
+                confirmation: confirmation.as_ref(),
+                titles: request.titles,
+            };
+            bundle.add_unlisted(readme::PATH, readme.render().as_bytes())?;
         }
 
         let manifest = bundle.finish()?;
@@ -165,30 +175,6 @@ impl BundleExporter<'_> {
         let leaves = manifest.logs.iter().map(|log| log.size.0).sum();
         let directory = request.directory;
         Ok(ExportResponse { directory, files, leaves, signed, warnings, confirmation, titles: title_count })
-    }
-
-    /// Adds the README that tells an auditor what an archive holds and how to verify it.
-    fn add_readme(
-        &self,
-        bundle: &mut UnfinishedBundle,
-        request: &ExportRequest,
-        export: &ValidatedExport,
-        created: UnixSeconds,
-        is_signed: bool,
-        confirmation: Option<&LogConfirmation>,
-    ) -> Result<(), ServiceError> {
-        let readme = BundleReadme {
-            file_name: &export.path.file_name().unwrap_or_default().to_string_lossy(),
-            exporter: self.origin.domain(),
-            created,
-            period: export.period,
-            hubs: &export.hubs,
-            is_signed,
-            confirmation,
-            titles: request.titles,
-        };
-        bundle.add_unlisted(readme::PATH, readme.render().as_bytes())?;
-        Ok(())
     }
 
     /// Logs the receipts that are waiting, so that the bundle has them, and returns the export's first warnings.
@@ -298,7 +284,12 @@ impl RunningHub<'_> {
         selection: TitleSelection,
         warnings: &mut Vec<String>,
     ) -> Result<u64, ServiceError> {
-        let file = self.read_titles(released, selection)?;
+        // The cache is temporary, so that no title stays in memory after its object is erased.
+        let LifecycleService { log, publisher, .. } = self.lifecycle;
+        let sources = publisher.detectors().sources.clone();
+        let access =
+            AccessService::new(log.clone(), self.policy.clone(), self.catalog.clone(), sources, DefaultPap::default());
+        let file = TitlesFile::collect_readable_titles(&access, released, selection)?;
         bundle.add_unlisted(PATH, file.text.as_bytes())?;
         if file.is_full {
             warnings.push("the bundle has no room for all titles; export a shorter period".to_owned());
@@ -328,19 +319,7 @@ impl RunningHub<'_> {
         for (path, chain) in &partner_files {
             bundle.add_unlisted(path, chain)?;
         }
-        self.try_sign_bundle(bundle, export, created, warnings)
-    }
 
-    /// Signs an export for an auditor, to prove which hub made it. Returns whether it is signed. If signing fails,
-    /// only adds to `warnings`: an audit matters most when the signing device is lost or the hub has left, and the
-    /// logs inside are signed anyway.
-    fn try_sign_bundle(
-        &self,
-        bundle: &mut UnfinishedBundle,
-        export: &ValidatedExport,
-        created: UnixSeconds,
-        warnings: &mut Vec<String>,
-    ) -> Result<bool, ServiceError> {
         // Sign the digest of the bundle's file list (manifest), and the filters that chose its records.
         let statement = ExportStatement {
             manifest: bundle.digest(),
@@ -349,6 +328,8 @@ impl RunningHub<'_> {
             hubs: export.hubs.iter().map(|hub| hub.id).collect(),
         };
 
+        // A failure is only a warning: an audit matters most when the signing device is lost or the hub has left, and
+        // the logs inside are signed anyway.
         match audit_bundle::sign_audit_bundle(self.lifecycle, &statement, created) {
             Ok(signature) => {
                 // The signature covers the file list, so it cannot be on that list itself.
@@ -360,15 +341,6 @@ impl RunningHub<'_> {
                 Ok(false)
             }
         }
-    }
-
-    /// Reads the objects' titles through a temporary cache, so that no title stays in memory after its object is erased.
-    fn read_titles(&self, objects: &BTreeSet<ObjectUuid>, wanted: TitleSelection) -> Result<TitlesFile, ServiceError> {
-        let LifecycleService { log, publisher, .. } = self.lifecycle;
-        let sources = publisher.detectors().sources.clone();
-        let access =
-            AccessService::new(log.clone(), self.policy.clone(), self.catalog.clone(), sources, DefaultPap::default());
-        Ok(TitlesFile::collect_readable_titles(&access, objects, wanted)?)
     }
 }
 

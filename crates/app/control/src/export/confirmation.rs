@@ -48,7 +48,12 @@ impl LogConfirmation {
         }
 
         let until = self.confirmed_until.map(format_utc_time);
-        let extent = self.describe_confirmed_extent(until.as_deref());
+        let extent = match (self.confirmed_size.checked_sub(1), &until) {
+            (Some(last), Some(until)) => {
+                format!("The log is confirmed up to leaf {last}, and for everything logged until {until}.")
+            }
+            _ => "No leaf is confirmed yet.".to_owned(),
+        };
         let Some(first) = self.first_unconfirmed else {
             return vec![rule, format!("{extent} That covers every record that an audit asks about.")];
         };
@@ -79,16 +84,6 @@ impl LogConfirmation {
                      least two others, and this consortium has {other_states}, so an audit gives SIGNED-ONLY unless it is run \
                      with `--confirmed-by any`."
             ),
-        }
-    }
-
-    /// Says up to which leaf and time the log is confirmed.
-    fn describe_confirmed_extent(&self, until: Option<&str>) -> String {
-        match (self.confirmed_size.checked_sub(1), until) {
-            (Some(last), Some(until)) => {
-                format!("The log is confirmed up to leaf {last}, and for everything logged until {until}.")
-            }
-            _ => "No leaf is confirmed yet.".to_owned(),
         }
     }
 }

@@ -56,7 +56,9 @@ impl<'s> HubRecordFilter<'s> {
             Some(RecordKind::Publish) => self.match_and_track_publish(index, &audit),
             Some(RecordKind::Withdraw) => self.is_withdrawal_of_selected_view(opening),
             Some(RecordKind::Slot) => self.mentions_hub_logs(&audit),
-            Some(RecordKind::Fetch) => self.is_fetch_by_selected_hub(opening),
+            Some(RecordKind::Fetch) => {
+                FetchShare::decode(&opening.share).is_ok_and(|fetch| self.hubs.contains(&fetch.hub))
+            }
             Some(RecordKind::Transfer) => self.match_and_track_transfer(opening, &audit),
             _ => false,
         };
@@ -94,22 +96,14 @@ impl<'s> HubRecordFilter<'s> {
         slot.statements.iter().any(|statement| self.hub_logs.contains(&statement.target().log))
     }
 
-    /// Whether one of the hubs made this fetch.
-    fn is_fetch_by_selected_hub(&self, opening: &Opening) -> bool {
-        FetchShare::decode(&opening.share).is_ok_and(|fetch| self.hubs.contains(&fetch.hub))
-    }
-
     /// Selects a transfer that has an item which concerns the hubs.
     fn match_and_track_transfer(&mut self, opening: &Opening, audit: &[u8]) -> bool {
         let Ok(share) = TransferShare::decode(&opening.share) else { return false };
-        TransferAudit::decode_and_verify(audit, &share)
-            .is_ok_and(|record| self.match_and_track_transfer_items(&record.items))
-    }
+        let Ok(record) = TransferAudit::decode_and_verify(audit, &share) else { return false };
 
-    /// Whether a Transfer record lists an object of the given hubs, or withdraws one that an earlier record listed.
-    fn match_and_track_transfer_items(&mut self, items: &[TransferItem]) -> bool {
+        // Include a record that lists an object of the given hubs, or withdraws one that an earlier record listed.
         let mut is_included = false;
-        for item in items {
+        for item in &record.items {
             match item {
                 TransferItem::Object(view) if view.origin.is_some_and(|origin| self.hub_logs.contains(&origin.log)) => {
                     self.transferred.insert(view.uuid);

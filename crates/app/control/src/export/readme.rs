@@ -28,7 +28,15 @@ impl BundleReadme<'_> {
         let Self { file_name, exporter, .. } = self;
 
         // Say in words which records the export was limited to, if any.
-        let filters = self.list_filters();
+        let mut filters = Vec::new();
+        if let Some(since) = self.period.since {
+            filters.push(("since", format_utc_time(since.0)));
+        }
+        if let Some(until) = self.period.until {
+            filters.push(("until", format_utc_time(until.0)));
+        }
+        filters.extend(self.hubs.iter().map(|hub| ("concerning", hub.domain.clone())));
+
         let phrases: Vec<String> = filters.iter().map(|(flag, value)| format!("{flag} {value}")).collect();
         let records = if phrases.is_empty() { "all".to_owned() } else { format!("only those {}", phrases.join(", ")) };
 
@@ -37,7 +45,15 @@ impl BundleReadme<'_> {
         let arguments = format!("'{}' --consortium ID{flags}", file_name.replace('\'', r"'\''"));
 
         // Describe the content, and how much of the log other hubs have confirmed.
-        let content = self.describe_content();
+        let content = match self.titles {
+            None => "It holds no event content.",
+            Some(TitleSelection::WithoutRed) => {
+                "It holds the titles of released objects, except TLP:RED ones, and no other content."
+            }
+            Some(TitleSelection::WithRed) => {
+                "It holds the titles of released objects, TLP:RED ONES TOO, and no other content."
+            }
+        };
         let confirmation = self.confirmation.map(LogConfirmation::explain_status).unwrap_or_default().join("\n");
 
         format!(
@@ -66,31 +82,5 @@ questions. This README is not signed; rely on what cresset-audit prints.
             created = format_utc_time(self.created.0),
             signed = if self.is_signed { "signed" } else { "NOT signed" },
         )
-    }
-
-    /// Says whether the bundle holds any titles.
-    fn describe_content(&self) -> &'static str {
-        match self.titles {
-            None => "It holds no event content.",
-            Some(TitleSelection::WithoutRed) => {
-                "It holds the titles of released objects, except TLP:RED ones, and no other content."
-            }
-            Some(TitleSelection::WithRed) => {
-                "It holds the titles of released objects, TLP:RED ONES TOO, and no other content."
-            }
-        }
-    }
-
-    /// The filters of the export, as names and values of `cresset-audit` options.
-    fn list_filters(&self) -> Vec<(&'static str, String)> {
-        let mut filters = Vec::new();
-        if let Some(since) = self.period.since {
-            filters.push(("since", format_utc_time(since.0)));
-        }
-        if let Some(until) = self.period.until {
-            filters.push(("until", format_utc_time(until.0)));
-        }
-        filters.extend(self.hubs.iter().map(|hub| ("concerning", hub.domain.clone())));
-        filters
     }
 }

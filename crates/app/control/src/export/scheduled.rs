@@ -19,7 +19,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::LogId;
 use cresset_protocol::log::bundle::file_digest;
 use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
-use cresset_provenance::export::{BundleDestination, BundleScope, UnfinishedBundle};
+use cresset_provenance::export::BundleDestination;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
@@ -72,19 +72,6 @@ struct ExportPosition {
     membership_files: [u8; 32],
 }
 
-impl ExportPosition {
-    /// Returns how many leaves of each log are exported. Skips invalid log ids.
-    fn parse_exported_log_sizes(&self) -> BTreeMap<LogId, u64> {
-        let mut sizes = BTreeMap::new();
-        for (log, size) in &self.sizes {
-            if let Ok(log) = LogId::from_hex(log) {
-                sizes.insert(log, *size);
-            }
-        }
-        sizes
-    }
-}
-
 /// The connector that writes the bundles.
 #[derive(Clone)]
 pub struct ScheduledExport {
@@ -115,7 +102,8 @@ impl ScheduledExport {
 
         // Continue where the last bundle ended. `sizes` counts the entries already exported from each log.
         let previous = self.load_position().unwrap_or_default();
-        let mut sizes = previous.parse_exported_log_sizes();
+        let sizes = previous.sizes.iter().filter_map(|(log, size)| Some((LogId::from_hex(log).ok()?, *size)));
+        let mut sizes = BTreeMap::from_iter(sizes);
 
         let mut scope = self.service.to_exporter().build_scope(lifecycle.log.id, /* with_backups */ false)?;
         let roster = scope.rosters.last().map_or(0, |(version, _)| version.0);
@@ -136,7 +124,13 @@ impl ScheduledExport {
         for (path, chain) in &partner_files {
             bundle.add_unlisted(path, chain)?;
         }
-        self.sign_bundle(&mut bundle, &scope)?;
+
+        let statement =
+            ExportStatement { manifest: bundle.digest(), log: scope.own, period: Period::default(), hubs: Vec::new() };
+        let signature = audit_bundle::sign_audit_bundle(lifecycle, &statement, scope.created).map_err(|error| {
+            ServiceError::usage_error(format!("cannot sign the bundle: {error}")).with_hint("run `cresset doctor`")
+        })?;
+        bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
 
         // The export has caught up if `sizes` has reached the end of every log.
         let is_complete = bundle.finish()?.logs.iter().all(|listed| sizes.get(&listed.log) == Some(&listed.size.0));
@@ -162,18 +156,6 @@ impl ScheduledExport {
                 error.with_hint("delete those that the auditor has, or raise `max_mib`; the export then continues")
             );
         }
-        Ok(())
-    }
-
-    /// Adds this hub's signature over the bundle's manifest.
-    fn sign_bundle(&self, bundle: &mut UnfinishedBundle, scope: &BundleScope) -> Result<(), ServiceError> {
-        let lifecycle = &self.service.lifecycle;
-        let statement =
-            ExportStatement { manifest: bundle.digest(), log: scope.own, period: Period::default(), hubs: Vec::new() };
-        let signature = audit_bundle::sign_audit_bundle(lifecycle, &statement, scope.created).map_err(|error| {
-            ServiceError::usage_error(format!("cannot sign the bundle: {error}")).with_hint("run `cresset doctor`")
-        })?;
-        bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
         Ok(())
     }
 

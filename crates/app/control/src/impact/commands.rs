@@ -41,7 +41,7 @@ fn render_impact(answer: &ImpactResponse) -> String {
     let name = format!("{} {}", answer.country, answer.domain);
     let since = format_utc_time(answer.since);
 
-    let text = if answer.releases.is_empty() {
+    let mut text = if answer.releases.is_empty() {
         format!("No release to {name} since {since} is on record here.\n")
     } else {
         format!(
@@ -52,12 +52,6 @@ fn render_impact(answer: &ImpactResponse) -> String {
         )
     };
 
-    format!("{text}{}{}Ask the other hubs what they released to it.\n", render_held(answer), render_caveats(answer))
-}
-
-/// Renders the earlier releases that the hub still held when the period began.
-fn render_held(answer: &ImpactResponse) -> String {
-    let mut text = String::new();
     if !answer.held_releases.is_empty() {
         text.push_str(&format!(
             "\nFrom before, {} may still have held these, which an intruder could read too:\n{}\nThe newest of {} earlier releases:\n{}",
@@ -73,7 +67,7 @@ fn render_held(answer: &ImpactResponse) -> String {
             answer.held_unreadable
         ));
     }
-    text
+    format!("{text}{}Ask the other hubs what they released to it.\n", render_caveats(answer))
 }
 
 /// Renders how much was released under each marking.

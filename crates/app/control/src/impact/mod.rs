@@ -203,11 +203,23 @@ impl ImpactTotals {
     fn add_release(&mut self, table: &ReleaseAudit, hub: &HubId, time: UnixSeconds, origin: &str, index: LeafIndex) {
         // `table` says which recipient got which unit, and refers to recipients by position.
         let Some(recipient) = table.recipients.iter().position(|recipient| recipient.hub == *hub) else { return };
-        let units_by_class = count_released_units(table, recipient);
+        let released = table.released_classes(recipient);
+
+        let mut units_by_class: BTreeMap<MarkingClassKey, u64> = BTreeMap::new();
+        for class in table.unit_classes().filter(|class| released.contains(class)) {
+            if let Some(marking) = usize::try_from(class).ok().and_then(|class| table.classes.get(class)) {
+                *units_by_class.entry((marking.tlp, marking.identifier_role)).or_default() += 1;
+            }
+        }
 
         // List the release under the strictest (greatest) TLP and kind of personal data. No units means no entry.
         let Some(tlp) = units_by_class.keys().map(|(tlp, _)| *tlp).max() else { return };
         let Some(role) = units_by_class.keys().map(|(_, role)| *role).max() else { return };
+
+        let mut markings: BTreeMap<String, u64> = BTreeMap::new();
+        for ((class_tlp, _), units) in &units_by_class {
+            *markings.entry(class_tlp.to_string()).or_default() += units;
+        }
 
         self.releases.push(ImpactRelease {
             uuid: table.object.hyphenated(),
@@ -216,7 +228,7 @@ impl ImpactTotals {
             origin: origin.to_owned(),
             index: index.0,
             units: units_by_class.values().sum(),
-            markings: sum_units_by_tlp(&units_by_class),
+            markings,
             tlp: tlp.to_string(),
             personal: personal_data_label(role).to_owned(),
         });
@@ -228,28 +240,6 @@ impl ImpactTotals {
             *releases += 1;
         }
     }
-}
-
-/// Counts the units that one recipient got, by their marking.
-fn count_released_units(table: &ReleaseAudit, recipient: usize) -> BTreeMap<MarkingClassKey, u64> {
-    let released = table.released_classes(recipient);
-
-    let mut units_by_class: BTreeMap<MarkingClassKey, u64> = BTreeMap::new();
-    for class in table.unit_classes().filter(|class| released.contains(class)) {
-        if let Some(marking) = usize::try_from(class).ok().and_then(|class| table.classes.get(class)) {
-            *units_by_class.entry((marking.tlp, marking.identifier_role)).or_default() += 1;
-        }
-    }
-    units_by_class
-}
-
-/// Adds up the counts that have the same TLP.
-fn sum_units_by_tlp(units_by_class: &BTreeMap<MarkingClassKey, u64>) -> BTreeMap<String, u64> {
-    let mut markings: BTreeMap<String, u64> = BTreeMap::new();
-    for ((class_tlp, _), units) in units_by_class {
-        *markings.entry(class_tlp.to_string()).or_default() += units;
-    }
-    markings
 }
 
 fn personal_data_label(role: IdentifierRole) -> &'static str {

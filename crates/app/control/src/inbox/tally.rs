@@ -1,6 +1,6 @@
 //! Remembers which items of one source are open for each account, so that the count on every page lists nothing.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -84,7 +84,11 @@ impl TalliedSource {
         let tally = if let Some(known) = known
             && let Some(changed) = self.source.find_ids_changed_since(known.version)?
         {
-            Tally { version, items: replace_items(&known.items, &changed, find)?, ..known }
+            let mut items = Vec::from_iter(known.items.iter().filter(|item| !changed.contains(&item.id)).cloned());
+            for id in &changed {
+                items.extend(find(id)?.filter(WorkItem::is_open).as_ref().map(OpenItem::from));
+            }
+            Tally { version, items: items.into(), ..known }
         } else {
             let items = list()?.iter().filter(|item| item.is_open()).map(OpenItem::from).collect();
             Tally { version, rights: principal.client.clone(), taken: Instant::now(), items }
@@ -118,17 +122,4 @@ impl TalliedSource {
         *known = Some((Instant::now(), version));
         Ok(version)
     }
-}
-
-/// Returns `known` with the `changed` items as they are now.
-fn replace_items(
-    known: &[OpenItem],
-    changed: &BTreeSet<String>,
-    find: impl Fn(&str) -> Result<Option<WorkItem>, ServiceError>,
-) -> Result<Arc<[OpenItem]>, ServiceError> {
-    let mut items = Vec::from_iter(known.iter().filter(|item| !changed.contains(&item.id)).cloned());
-    for id in changed {
-        items.extend(find(id)?.filter(WorkItem::is_open).as_ref().map(OpenItem::from));
-    }
-    Ok(items.into())
 }

@@ -92,19 +92,6 @@ fn render_dry_run(answer: &LeavingResponse, holds: &[RetainedObject]) -> String 
         );
     }
 
-    let retained = render_legal_holds(holds);
-    let waiting = describe_pending_deliveries(answer);
-    format!(
-        "{domain} would leave the consortium for good. Nothing has changed yet.\n\nDestroyed, and stated in its log object by object:\n{}\nKept on \
-         legal grounds, and stated:\n{retained}\nThen its log ends with CLOSE: it publishes and receives nothing more. Its own objects and its log stay here, \
-         and its log at every other hub.\n{waiting}\nTo leave: cresset hub leave --confirm {domain} --reason TEXT --out FILE\n",
-        render_data_leaving_would_destroy(answer),
-        domain = answer.domain,
-    )
-}
-
-/// Renders how much of each kind of data leaving would destroy.
-fn render_data_leaving_would_destroy(answer: &LeavingResponse) -> String {
     let mut table = Table::new(2);
     for held in &answer.objects {
         table.add_row([&held.objects.to_string(), &format!("objects of {}", held.hub)]);
@@ -114,28 +101,28 @@ fn render_data_leaving_would_destroy(answer: &LeavingResponse) -> String {
     table.add_row([&answer.contacts.to_string(), "contact lists of other hubs"]);
     table.add_row([&answer.audience_keys.to_string(), "group decryption keys received from other hubs"]);
     table.add_row([&answer.encryption_keys.to_string(), "of its own keys for decrypting what other hubs send"]);
-    table.render()
-}
 
-/// Renders the objects that stay on legal grounds.
-fn render_legal_holds(holds: &[RetainedObject]) -> String {
-    if holds.is_empty() {
+    let retained = if holds.is_empty() {
         "  nothing: use --hold for objects that you are legally required to keep\n".to_owned()
     } else {
         holds.iter().map(|hold| format!("  {} stays: {}\n", hold.object, escape_untrusted(&hold.ground))).collect()
-    }
-}
-
-/// Says what happens to pending deliveries. Empty if there are none.
-fn describe_pending_deliveries(answer: &LeavingResponse) -> String {
-    match answer.deliveries {
+    };
+    let waiting = match answer.deliveries {
         0 => String::new(),
         count => {
             format!(
                 "{count} deliveries of this hub are pending; they are retried until the officers record that it has left.\n"
             )
         }
-    }
+    };
+
+    format!(
+        "{domain} would leave the consortium for good. Nothing has changed yet.\n\nDestroyed, and stated in its log object by object:\n{}\nKept on \
+         legal grounds, and stated:\n{retained}\nThen its log ends with CLOSE: it publishes and receives nothing more. Its own objects and its log stay here, \
+         and its log at every other hub.\n{waiting}\nTo leave: cresset hub leave --confirm {domain} --reason TEXT --out FILE\n",
+        table.render(),
+        domain = answer.domain,
+    )
 }
 
 fn render_departure(answer: &LeavingResponse, arguments: &LeaveArguments) -> String {

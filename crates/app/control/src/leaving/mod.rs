@@ -78,23 +78,18 @@ async fn leave(control: DepartureService, call: Call, request: LeavingRequest) -
     let holds = control.validate_legal_holds(request.holds)?;
 
     let order = OperatorDecision { uid, at: control.log.now(), reason };
-    control.begin_leaving(order, holds)?;
+    control.action_log.append_to_access_log(OperatorActionRecord {
+        order: "leave the consortium".to_owned(),
+        by: to_operator_attribution(&order),
+    });
+
+    let leaving = LeaveDecision { order, holds };
+    control.log.data_dir.set_leave_decision(&leaving).map_err(ServiceError::internal)?;
+    control.log.leaving.begin(leaving);
     Ok(control.report_progress().await?)
 }
 
 impl DepartureService {
-    /// Records and stores the decision to leave, and then starts to carry it out.
-    fn begin_leaving(&self, order: OperatorDecision, holds: Vec<LegalHold>) -> Result<(), ServiceError> {
-        self.action_log.append_to_access_log(OperatorActionRecord {
-            order: "leave the consortium".to_owned(),
-            by: to_operator_attribution(&order),
-        });
-        let leaving = LeaveDecision { order, holds };
-        self.log.data_dir.set_leave_decision(&leaving).map_err(ServiceError::internal)?;
-        self.log.leaving.begin(leaving);
-        Ok(())
-    }
-
     /// Leaving must be announced to the other hubs, so this hub must be able to sign and must not be suspended.
     fn check_can_leave(&self) -> Result<(), ServiceError> {
         let writes = self.log.state.status() == LogStatus::Writer && self.log.writer.status().gate_open;
@@ -147,8 +142,10 @@ impl DepartureService {
 
         // Copies kept for legal reasons, and the log's final entry, exist only once an operator has decided to leave.
         let leaving = self.log.leaving.leave_decision();
+        let retain =
+            |hold: &LegalHold| RetainedObject { object: hold.object.hyphenated(), ground: hold.ground.clone() };
         let (holds, closing_leaf) = match &leaving {
-            Some(decision) => (list_retained_objects(decision), find_signed_close_leaf(&self.lifecycle)?),
+            Some(decision) => (decision.holds.iter().map(retain).collect(), find_signed_close_leaf(&self.lifecycle)?),
             None => (Vec::new(), None),
         };
 
@@ -177,15 +174,6 @@ impl DepartureService {
             departure: HEXLOWER.encode(&codec::encode(&departure)),
         })
     }
-}
-
-/// Lists the objects that the hub keeps on legal grounds when it leaves.
-fn list_retained_objects(decision: &LeaveDecision) -> Vec<RetainedObject> {
-    decision
-        .holds
-        .iter()
-        .map(|hold| RetainedObject { object: hold.object.hyphenated(), ground: hold.ground.clone() })
-        .collect()
 }
 
 /// The request to leave, which cannot be undone.

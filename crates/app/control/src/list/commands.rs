@@ -66,7 +66,11 @@ fn follow_changes(client: &ControlClient, arguments: &ListArguments, output: Out
 
         // In the first round, this also covers the objects from the starting point.
         for object in objects.drain(..) {
-            lines += &format_line(&object, output)?;
+            if output.json {
+                lines += &(serde_json::to_string(&object).map_err(CommandError::Json)? + "\n");
+            } else {
+                lines += &render_row(&object);
+            }
         }
 
         if !cresset_cli::print_or_exit(lines.as_bytes()) {
@@ -100,24 +104,10 @@ fn fetch_initial_objects_and_cursor(
     Ok((page.objects.into_iter().rev().collect(), page.latest))
 }
 
-/// Formats an object as one line of JSON or text.
-fn format_line(object: &ListedObject, output: Output) -> Result<String, CommandError> {
-    if output.json {
-        Ok(serde_json::to_string(object).map_err(CommandError::Json)? + "\n")
-    } else {
-        Ok(render_row(object))
-    }
-}
-
 impl ListArguments {
     fn to_query(&self) -> ListQuery {
         let Self { since, from, tlp, tag, format, limit, .. } = self.clone();
         ListQuery { since, from, tlp, tag, format, limit: Some(limit as usize), ..ListQuery::default() }
-    }
-
-    fn filter_parameters(&self) -> [(&'static str, Option<&String>); 4] {
-        [("from", &self.from), ("tlp", &self.tlp), ("tag", &self.tag), ("format", &self.format)]
-            .map(|(name, value)| (name, value.as_ref()))
     }
 }
 
@@ -141,10 +131,10 @@ fn render_page(page: &ListResponse, arguments: &ListArguments) -> String {
 }
 
 fn render_empty_page(arguments: &ListArguments) -> String {
-    let given = arguments
-        .filter_parameters()
+    let ListArguments { from, tlp, tag, format, .. } = arguments;
+    let given = [("from", from), ("tlp", tlp), ("tag", tag), ("format", format)]
         .into_iter()
-        .filter_map(|(name, value)| Some(format!("--{name} {}", escape_untrusted(value?))));
+        .filter_map(|(name, value)| Some(format!("--{name} {}", escape_untrusted(value.as_ref()?))));
     let since = arguments.since.map(|since| format!("--since {}", format_utc_time(since)));
     let filters = since.into_iter().chain(given).collect::<Vec<_>>().join(" ");
     let held = "Objects that wait for review are not listed here: see `cresset review held`.";

@@ -150,7 +150,10 @@ impl ObjectListService {
     ) -> Result<ListResponse, ServiceError> {
         let head = self.catalog.feed_head()?;
         let oldest = self.catalog.cursor_at(UnixSeconds(filter.since))?;
-        let mut candidates = TagCandidates(self.find_tag_candidates(filter)?);
+        let mut candidates = TagCandidates(match &filter.tag {
+            Some(tag) => self.catalog.find_candidates_per_term(&[SearchTerm::Tag(tag.clone())])?.pop().flatten(),
+            None => None,
+        });
 
         let mut objects = Vec::new();
         let mut position = from.unwrap_or(head);
@@ -268,7 +271,18 @@ impl ObjectListService {
     ) -> Result<bool, ServiceError> {
         let Some(tag) = &filter.tag else { return Ok(true) };
         let Some(summary) = summary else { return Ok(false) };
-        self.has_tag(&change.record, summary, tag)
+        if summary.tags.iter().any(|known| known.name.trim().to_lowercase() == *tag) {
+            return Ok(true);
+        }
+        if !summary.more_tags {
+            return Ok(false);
+        }
+
+        // The summary lacks some tags, so ask the index.
+        let uuid = change.record.object.uuid;
+        let terms = vec![vec![SearchTerm::Tag(tag.to_owned())]];
+        let query = cresset_hub::catalog::Query { uuids: uuid..=uuid, terms, ..Default::default() };
+        Ok(self.catalog.scan(&query).next().transpose()?.is_some())
     }
 
     /// Returns the kind of a change, if it still describes the object's current state.
@@ -285,14 +299,6 @@ impl ObjectListService {
             _ => return Ok(None),
         };
         Ok((current == *object).then_some(kind))
-    }
-
-    /// Whether an object, or anything in it, has a tag that is given in lower case.
-    fn has_tag(&self, record: &ObjectRecord, summary: &CatalogSummary, wanted: &str) -> Result<bool, ServiceError> {
-        if summary.tags.iter().any(|tag| tag.name.trim().to_lowercase() == wanted) {
-            return Ok(true);
-        }
-        Ok(summary.more_tags && self.is_indexed_under_tag(record, wanted)?)
     }
 
     /// Builds the entry that `cresset list` shows for one change to an object. `summary` supplies the title, tags
@@ -341,20 +347,6 @@ impl ObjectListService {
             entry.title = Some(summary.title);
         }
         Ok(entry)
-    }
-
-    /// The objects that may have the filter's tag; `None` for any.
-    fn find_tag_candidates(&self, filter: &ObjectListFilter) -> Result<Option<BTreeSet<ObjectUuid>>, ServiceError> {
-        let Some(tag) = &filter.tag else { return Ok(None) };
-        Ok(self.catalog.find_candidates_per_term(&[SearchTerm::Tag(tag.clone())])?.pop().flatten())
-    }
-
-    /// Looks a tag up in the index, for an object whose summary does not list all of its tags.
-    fn is_indexed_under_tag(&self, record: &ObjectRecord, tag: &str) -> Result<bool, ServiceError> {
-        let uuid = record.object.uuid;
-        let terms = vec![vec![SearchTerm::Tag(tag.to_owned())]];
-        let query = cresset_hub::catalog::Query { uuids: uuid..=uuid, terms, ..Default::default() };
-        Ok(self.catalog.scan(&query).next().transpose()?.is_some())
     }
 
     fn parse_filter(&self, query: &ListQuery) -> Result<ObjectListFilter, ServiceError> {

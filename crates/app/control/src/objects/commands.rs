@@ -42,7 +42,9 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
         client.call(super::SHOW.at(&arguments.uuid), &ObjectQuery { wait_s: arguments.wait, version: None })?;
 
     if let Some(file) = &arguments.proof {
-        fetch_and_write_proof(client, &answer, file)?;
+        let leaf = &answer.summary.leaf;
+        let index = leaf.index.ok_or(CommandError::Unsigned)?;
+        files::write(file, commands::fetch_proof(client, Some(&leaf.origin), index)?.as_bytes())?;
     }
 
     // A log entry that is not signed yet (`Pending`) has no proof, which is not a sign of damage.
@@ -62,13 +64,6 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
 
     output.print(&answer, |answer| render_object(answer, output.verbose));
     Ok(exit_code)
-}
-
-/// Fetches the proof that an object is in its publisher's log, and writes it to a file.
-fn fetch_and_write_proof(client: &ControlClient, answer: &ObjectResponse, file: &Path) -> Result<(), CommandError> {
-    let leaf = &answer.summary.leaf;
-    let index = leaf.index.ok_or(CommandError::Unsigned)?;
-    files::write(file, commands::fetch_proof(client, Some(&leaf.origin), index)?.as_bytes())
 }
 
 /// Writes the file that an object wraps, or else its JSON document.
@@ -111,7 +106,11 @@ pub fn render_object(answer: &ObjectResponse, verbose: bool) -> String {
         sections.push(render_values(&answer.overview));
     }
     if verbose {
-        sections.push(render_units(answer));
+        let mut units = Table::with_heading(0, &["unit", "tlp", "what"]);
+        for unit in &answer.units {
+            units.add_row([&format!("#{}", unit.position), &unit.tlp, &unit.label]);
+        }
+        sections.push(units.render());
     }
 
     match file {
@@ -148,7 +147,15 @@ fn render_metadata(answer: &ObjectResponse, verbose: bool) -> String {
     }
 
     add_log_rows(&mut facts, answer, verbose);
-    add_derived_from_rows(&mut facts, answer);
+
+    for (position, input) in answer.derived_from.iter().take(INPUTS_SHOWN_MAX).enumerate() {
+        let label = if position == 0 { "derived from" } else { "" };
+        facts.add_row([label, &format!("{} version {}", input.uuid, input.version)]);
+    }
+    if answer.derived_from.len() > INPUTS_SHOWN_MAX {
+        facts.add_row(["", &format!("and {} more; --json lists all", answer.derived_from.len() - INPUTS_SHOWN_MAX)]);
+    }
+
     facts.render()
 }
 
@@ -169,14 +176,6 @@ fn render_values(overview: &ObjectOverview) -> String {
         0 => table.render(),
         more => format!("{}and {more} more\n", table.render()),
     }
-}
-
-fn render_units(answer: &ObjectResponse) -> String {
-    let mut units = Table::with_heading(0, &["unit", "tlp", "what"]);
-    for unit in &answer.units {
-        units.add_row([&format!("#{}", unit.position), &unit.tlp, &unit.label]);
-    }
-    units.render()
 }
 
 fn render_file(file: Vec<u8>) -> String {
@@ -209,16 +208,5 @@ fn add_log_rows(facts: &mut Table, answer: &ObjectResponse, verbose: bool) {
     }
     if !answer.anchoring.confirmed_by.is_empty() {
         facts.add_row(["", "this confirms the log entry, not that they have the object"]);
-    }
-}
-
-/// Adds the first objects that this one was derived from, and counts the others.
-fn add_derived_from_rows(facts: &mut Table, answer: &ObjectResponse) {
-    for (position, input) in answer.derived_from.iter().take(INPUTS_SHOWN_MAX).enumerate() {
-        let label = if position == 0 { "derived from" } else { "" };
-        facts.add_row([label, &format!("{} version {}", input.uuid, input.version)]);
-    }
-    if answer.derived_from.len() > INPUTS_SHOWN_MAX {
-        facts.add_row(["", &format!("and {} more; --json lists all", answer.derived_from.len() - INPUTS_SHOWN_MAX)]);
     }
 }

@@ -35,8 +35,6 @@ use serde_json::{Value, json};
 
 use crate::log::{Anchoring, LogQueryService};
 
-
-
 const WAIT_S_MAX: u64 = 300;
 
 /// Reads stored objects.

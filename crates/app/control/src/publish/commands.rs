@@ -2,7 +2,6 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::ops::Range;
-use std::path::Path;
 
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
@@ -127,7 +126,8 @@ fn send_batches_and_print_report(
         report.files.clear();
     }
     if let Some(path) = &arguments.plan_out {
-        report.write_plan(path)?;
+        let plan = report.answer.plan.as_ref().ok_or(CommandError::BadAnswer)?;
+        files::write(path, &BASE64.decode(plan.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?)?;
     }
 
     output.print(&report, |report| report.render(documents, output));
@@ -136,12 +136,6 @@ fn send_batches_and_print_report(
 }
 
 impl PublishCommandReport {
-    /// Writes the plan that a dry run has returned to a file.
-    fn write_plan(&self, path: &Path) -> Result<(), CommandError> {
-        let plan = self.answer.plan.as_ref().ok_or(CommandError::BadAnswer)?;
-        files::write(path, &BASE64.decode(plan.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?)
-    }
-
     /// Returns a failure if any file was rejected, and otherwise the code for what was released.
     fn choose_exit_code(&self, arguments: &PublishArguments) -> ExitCode {
         if self.files.iter().any(|file| file.error.is_some()) {
@@ -174,7 +168,10 @@ impl PublishCommandReport {
         for (file, document) in batch.clone().zip(sender.documents.files.get(batch).unwrap_or_default()) {
             let mut uuids = Vec::new();
             for object in objects.by_ref().take(document.objects) {
-                sender.add_file_details(object, document);
+                if let Some(command) = object.not_released.as_mut().and_then(|why| why.command.as_mut()) {
+                    *command = complete_suggested_command(command, sender.arguments, &document.path);
+                }
+                object.warnings.extend(document.notes.iter().cloned());
                 uuids.push(object.uuid.clone());
             }
 
@@ -209,11 +206,22 @@ impl BatchSender<'_> {
     /// of file indices that goes in one request, in order. A file that the hub rejects is skipped, unless all files
     /// must be published together. Any other error ends the sending.
     fn send_batches(&self, batches: Vec<Range<usize>>, report: &mut PublishCommandReport) -> Result<(), CommandError> {
-        if self.is_all_or_nothing {
-            return self.validate_then_send_all_batches(batches, report);
+        if !self.is_all_or_nothing {
+            return batches.into_iter().try_for_each(|batch| self.send_skipping_rejected_files(batch, report));
         }
+
+        let dry_run = self.arguments.dry_run;
+
+        // The hub validates only one request atomically, so validate all batches with a dry run first.
+        if batches.len() > 1 && !dry_run {
+            for batch in &batches {
+                self.send_batch_identifying_rejected_file(batch.clone(), /* dry_run */ true)?;
+            }
+        }
+
         for batch in batches {
-            self.send_skipping_rejected_files(batch, report)?;
+            let answer = self.send_batch_identifying_rejected_file(batch.clone(), dry_run)?;
+            report.merge_batch_response(answer, self, batch);
         }
         Ok(())
     }
@@ -241,36 +249,6 @@ impl BatchSender<'_> {
                 self.send_skipping_rejected_files(batch.start..middle, report)?;
                 self.send_skipping_rejected_files(middle..batch.end, report)?;
             }
-        }
-        Ok(())
-    }
-
-    /// Adds what the hub cannot know to an object's result: its file's notes, and its path in a suggested command.
-    fn add_file_details(&self, object: &mut PublishedObject, file: &ValidatedFile) {
-        if let Some(command) = object.not_released.as_mut().and_then(|why| why.command.as_mut()) {
-            *command = complete_suggested_command(command, self.arguments, &file.path);
-        }
-        object.warnings.extend(file.notes.iter().cloned());
-    }
-
-    /// Sends batches that must be published together, and stops at the first error.
-    fn validate_then_send_all_batches(
-        &self,
-        batches: Vec<Range<usize>>,
-        report: &mut PublishCommandReport,
-    ) -> Result<(), CommandError> {
-        let dry_run = self.arguments.dry_run;
-
-        // The hub validates only one request atomically, so validate all batches with a dry run first.
-        if batches.len() > 1 && !dry_run {
-            for batch in &batches {
-                self.send_batch_identifying_rejected_file(batch.clone(), /* dry_run */ true)?;
-            }
-        }
-
-        for batch in batches {
-            let answer = self.send_batch_identifying_rejected_file(batch.clone(), dry_run)?;
-            report.merge_batch_response(answer, self, batch);
         }
         Ok(())
     }

@@ -30,25 +30,7 @@ pub(super) fn complete_suggested_command(suggested: &str, arguments: &PublishArg
 
 /// Formats the user's options that a suggested `cresset publish` command must repeat.
 fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<String> {
-    let mut options = Vec::new();
-    options.extend(format_options_missing_from_suggestion(suggested, arguments));
-    for input in &arguments.derived_from {
-        options.push(format!("--derived-from {}", quote_for_shell(input)));
-    }
-    if arguments.only {
-        options.push("--only".to_owned());
-    }
-    if arguments.matchable {
-        options.push("--matchable".to_owned());
-    }
-    if arguments.options.not_inspected {
-        options.push("--not-inspected".to_owned());
-    }
-    options
-}
-
-/// Formats the user's options with a value, except those for which the hub suggests its own.
-fn format_options_missing_from_suggestion(suggested: &str, arguments: &PublishArguments) -> Vec<String> {
+    // The hub may suggest its own value for any of these.
     let replaceable = [
         ("--label", &arguments.label),
         ("--distribution", &arguments.distribution),
@@ -65,6 +47,19 @@ fn format_options_missing_from_suggestion(suggested: &str, arguments: &PublishAr
         {
             options.push(format!("{option} {}", quote_for_shell(value)));
         }
+    }
+
+    for input in &arguments.derived_from {
+        options.push(format!("--derived-from {}", quote_for_shell(input)));
+    }
+    if arguments.only {
+        options.push("--only".to_owned());
+    }
+    if arguments.matchable {
+        options.push("--matchable".to_owned());
+    }
+    if arguments.options.not_inspected {
+        options.push("--not-inspected".to_owned());
     }
     options
 }

@@ -51,11 +51,14 @@ fn render_imposed(answer: &QuarantineResponse) -> String {
         text.push_str(&format!("This replaces the quarantine since {}.\n", format_utc_time(earlier)));
     }
 
-    text.push_str(&format!(
-        "Set aside: {}, and its duty contacts.\n{}",
-        describe_amount(answer),
-        render_formats(answer)
-    ));
+    text.push_str(&format!("Set aside: {}, and its duty contacts.\n", describe_amount(answer)));
+    if !answer.formats.is_empty() {
+        let mut table = Table::with_heading(2, &["format", "objects"]);
+        for (format, count) in &answer.formats {
+            table.add_row([&escape_untrusted(format), &count.to_string()]);
+        }
+        text.push_str(&table.render());
+    }
     if answer.reverted > 0 {
         text.push_str(&format!("Served in the last earlier version: {}.\n", count_objects(answer.reverted)));
     }
@@ -94,18 +97,6 @@ fn describe_amount(answer: &QuarantineResponse) -> String {
 
 fn count_objects(count: u64) -> String {
     pluralise_count(count as usize, "object")
-}
-
-fn render_formats(answer: &QuarantineResponse) -> String {
-    if answer.formats.is_empty() {
-        return String::new();
-    }
-
-    let mut table = Table::with_heading(2, &["format", "objects"]);
-    for (format, count) in &answer.formats {
-        table.add_row([&escape_untrusted(format), &count.to_string()]);
-    }
-    table.render()
 }
 
 fn render_uuids(heading: &str, uuids: &[String]) -> String {

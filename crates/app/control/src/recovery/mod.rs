@@ -44,7 +44,13 @@ fn approve_signing_override(
     let reason = validate_operator_reason(request.reason)?;
     let by = OperatorAttribution { uid, reason: reason.clone(), at: log.now().0 };
     let approval = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
-    let answer = record_override_approval(log, approval);
+    let current = to_attribution(&approval);
+    let answer = match log.state.gate_approvals.record_approval(approval) {
+        TwoPersonOutcome::First { until } => GateResponse { open: false, words: vec![current], until: Some(until.0) },
+        TwoPersonOutcome::Both { first } => {
+            GateResponse { open: true, words: vec![to_attribution(&first), current], until: None }
+        }
+    };
 
     // Store the approvals first, so that the gate never opens without a record.
     OperatorActionRecord { order: "open the gate".to_owned(), by }.write_or_fail(log)?;
@@ -68,17 +74,6 @@ fn check_signing_override_allowed(log: &LocalLog) -> Result<(), ServiceError> {
         return Err(ServiceError::usage_error("the hub is already signing, so no override is needed"));
     }
     Ok(())
-}
-
-/// Counts an approval, and says whether it is the second one, which opens the gate.
-fn record_override_approval(log: &LocalLog, approval: OperatorApproval) -> GateResponse {
-    let current = to_attribution(&approval);
-    match log.state.gate_approvals.record_approval(approval) {
-        TwoPersonOutcome::First { until } => GateResponse { open: false, words: vec![current], until: Some(until.0) },
-        TwoPersonOutcome::Both { first } => {
-            GateResponse { open: true, words: vec![to_attribution(&first), current], until: None }
-        }
-    }
 }
 
 fn to_attribution(approval: &OperatorApproval) -> OperatorAttribution {

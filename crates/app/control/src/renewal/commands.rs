@@ -153,16 +153,7 @@ fn render_renewal(answer: &KeyRenewalResponse, request: &KeyRenewalRequest, argu
         file.as_deref().unwrap_or("waits at the hubs for 14 days; see `cresset roster proposals`"),
     ]);
     table.add_row(["digest", &answer.digest]);
-    add_key_rows(&mut table, answer, request);
-    add_recovery_row(&mut table, answer, arguments);
 
-    let [first, second, third] = list_next_steps(answer, arguments);
-    let leak_notice = if arguments.after_leak { LEAK_NOTICE } else { "" };
-    format!("{}\nNext:\n  1. {first}\n  2. {second}\n  3. {third}\n{leak_notice}", table.render())
-}
-
-/// Adds a row for each kind of key, which says whether it changes and when.
-fn add_key_rows(table: &mut Table, answer: &KeyRenewalResponse, request: &KeyRenewalRequest) {
     table.add_row([
         "log keys",
         if answer.log_keys { "new; in use from the time that the officers set" } else { "stay" },
@@ -186,6 +177,12 @@ fn add_key_rows(table: &mut Table, answer: &KeyRenewalResponse, request: &KeyRen
     if let Some(fingerprint) = &answer.csaf_key {
         table.add_row(["CSAF key", &format!("replaced by {fingerprint}; tell the provider's clients")]);
     }
+
+    add_recovery_row(&mut table, answer, arguments);
+
+    let [first, second, third] = list_next_steps(answer, arguments);
+    let leak_notice = if arguments.after_leak { LEAK_NOTICE } else { "" };
+    format!("{}\nNext:\n  1. {first}\n  2. {second}\n  3. {third}\n{leak_notice}", table.render())
 }
 
 /// Says where the encrypted copy of the new keys (the supplement) was written, or warns that it was not.

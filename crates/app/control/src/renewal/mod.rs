@@ -89,24 +89,8 @@ fn renew_keys(holders: &KeyHolders, _: &Call, request: KeyRenewalRequest) -> Res
         discard_waiting_keys: request.discard_waiting_keys,
     };
 
-    build_renewal_response(holders, &options)
-}
-
-fn parse_recovery_key(request: &KeyRenewalRequest) -> Result<Option<EncryptionPublicKey>, ServiceError> {
-    if request.keys.contains(&KeyKind::Recovery) != request.recovery_key.is_some() {
-        return Err(ServiceError::usage_error("`recovery` in `keys` and `recovery_key` need each other"));
-    }
-    let Some(hex) = &request.recovery_key else { return Ok(None) };
-
-    let invalid_key_error =
-        || ServiceError::usage_error("`recovery_key` is not a public encryption key in hexadecimal");
-    let bytes = HEXLOWER.decode(hex.as_bytes()).map_err(|_| invalid_key_error())?;
-    EncryptionPublicKey::try_from(bytes.as_slice()).map(Some).map_err(|_| invalid_key_error())
-}
-
-fn build_renewal_response(holders: &KeyHolders, options: &RenewalOptions) -> Result<KeyRenewalResponse, ServiceError> {
     let KeyHolders { lifecycle, transfers, csaf } = holders;
-    let prepared = prepare_renewal(lifecycle, options).map_err(|error| match error {
+    let prepared = prepare_renewal(lifecycle, &options).map_err(|error| match error {
         RenewalError::RecoveryKeyUsed => ServiceError::usage_error(error),
         RenewalError::KeysWait => ServiceError::usage_error(error).with_hint(
             "call all officers: if any has signed a roster with that request, let them finish it and import it; otherwise \
@@ -143,6 +127,18 @@ fn build_renewal_response(holders: &KeyHolders, options: &RenewalOptions) -> Res
         transfer_key: transfer_key.map(|key| key.fingerprint().to_string()),
         csaf_key,
     })
+}
+
+fn parse_recovery_key(request: &KeyRenewalRequest) -> Result<Option<EncryptionPublicKey>, ServiceError> {
+    if request.keys.contains(&KeyKind::Recovery) != request.recovery_key.is_some() {
+        return Err(ServiceError::usage_error("`recovery` in `keys` and `recovery_key` need each other"));
+    }
+    let Some(hex) = &request.recovery_key else { return Ok(None) };
+
+    let invalid_key_error =
+        || ServiceError::usage_error("`recovery_key` is not a public encryption key in hexadecimal");
+    let bytes = HEXLOWER.decode(hex.as_bytes()).map_err(|_| invalid_key_error())?;
+    EncryptionPublicKey::try_from(bytes.as_slice()).map(Some).map_err(|_| invalid_key_error())
 }
 
 /// Keys of a hub that change through the roster.

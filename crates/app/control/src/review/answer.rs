@@ -101,7 +101,10 @@ impl ReviewService {
 
         let outcome = self.publisher.release_or_hold(release).await;
         if outcome.is_err() {
-            self.roll_back_answers(answers)?;
+            if let Some((previous_answers, _)) = &answers.remembered {
+                previous_answers.save(&self.store, &answers.case.uuid)?;
+            }
+            answers.markings.discard(&self.publisher)?;
         }
         outcome
     }
@@ -112,14 +115,6 @@ impl ReviewService {
             new_answers.save(&self.store, &answers.case.uuid)?;
         }
         Ok(())
-    }
-
-    /// Restores the object's previous answers, and discards those about markings.
-    fn roll_back_answers(&self, answers: &AnswersToStore<'_>) -> Result<(), ServiceError> {
-        if let Some((previous_answers, _)) = &answers.remembered {
-            previous_answers.save(&self.store, &answers.case.uuid)?;
-        }
-        answers.markings.discard(&self.publisher)
     }
 
     /// Releases other objects that were waiting for an answer about the same markings as this case.
@@ -248,19 +243,15 @@ fn parse_answer(request: &ReviewAnswerRequest, options: IntakeOptions) -> Result
         (Some(label), None) => Ok(Some(ReviewerAnswer::Label(label))),
         (None, None) if options.distribution.is_some() => Ok(None),
         (None, Some(role)) => {
-            let role = parse_identifier_role(role)?;
+            let role = match role.as_str() {
+                "attacker" => IdentifierRole::Attacker,
+                "victim" => IdentifierRole::Victim,
+                "bystander" => IdentifierRole::Bystander,
+                _ => return Err(ServiceError::usage_error("invalid role: expected attacker, victim or bystander")),
+            };
             Ok(Some(ReviewerAnswer::Role { units: request.units.iter().copied().collect(), role }))
         }
         _ => Err(ServiceError::usage_error("give either a label or a role")),
-    }
-}
-
-fn parse_identifier_role(name: &str) -> Result<IdentifierRole, ServiceError> {
-    match name {
-        "attacker" => Ok(IdentifierRole::Attacker),
-        "victim" => Ok(IdentifierRole::Victim),
-        "bystander" => Ok(IdentifierRole::Bystander),
-        _ => Err(ServiceError::usage_error("invalid role: expected attacker, victim or bystander")),
     }
 }
 

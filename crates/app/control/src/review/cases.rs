@@ -11,7 +11,6 @@ use cresset_interop::attachment::without_key;
 use cresset_interop::intake::StatedLabel;
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_protocol::codec;
-use cresset_protocol::ids::HubId;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
@@ -79,18 +78,17 @@ impl ReviewService {
                 review::mark_reviewed(&self.review, &own.uuid, own.version)?;
                 self.store.queues.remove(Queue::Review, &[number])?;
             }
-            (ReviewQueueCase::Own(_), HeldObjectDecision::Admit) => return Err(Self::build_unanswered_case_error(id)),
+            (ReviewQueueCase::Own(_), HeldObjectDecision::Admit) => {
+                return Err(ServiceError::usage_error(
+                    "this hub's own objects are released by answering their open questions",
+                )
+                .with_hint(format!("`cresset review show {id}` lists the open questions")));
+            }
         }
 
         let verb = if decision == HeldObjectDecision::Admit { "release" } else { "drop" };
         self.record_review_action(uid, reason, verb, &case);
         Ok(self.summarise_case(number, &case))
-    }
-
-    /// The error for an attempt to release one of this hub's own objects without answering its questions.
-    fn build_unanswered_case_error(id: u64) -> ServiceError {
-        ServiceError::usage_error("this hub's own objects are released by answering their open questions")
-            .with_hint(format!("`cresset review show {id}` lists the open questions"))
     }
 
     /// Summarises, by source, the content that is held for a missing or unclear label.
@@ -150,17 +148,6 @@ impl ReviewService {
         }
 
         // The receipt tells the object's owner of the outcome, and is stored together with the decision.
-        let statement = self.encode_receipt(case, decision)?;
-        self.store.queues.rule_on(number, &case.object, decision, &statement)?;
-
-        if decision == HeldObjectDecision::Admit {
-            self.ingest.received.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        }
-        Ok(())
-    }
-
-    /// Encodes the log statement that this hub has admitted or refused a received object.
-    fn encode_receipt(&self, case: &ReceivedCase, decision: HeldObjectDecision) -> Result<Vec<u8>, ServiceError> {
         let log = case.object.log;
         let index = case.object.index;
         let target = LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() };
@@ -168,7 +155,13 @@ impl ReviewService {
             HeldObjectDecision::Admit => (ReceiptOutcome::Admitted, None),
             HeldObjectDecision::Drop => (ReceiptOutcome::RefusedByPolicy, Some(case.reason.code().to_owned())),
         };
-        Ok(codec::encode(&SlotStatement::Receive { target, outcome, at: self.log.now(), reason }))
+        let statement = codec::encode(&SlotStatement::Receive { target, outcome, at: self.log.now(), reason });
+        self.store.queues.rule_on(number, &case.object, decision, &statement)?;
+
+        if decision == HeldObjectDecision::Admit {
+            self.ingest.received.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Records an object's sightings, which take effect when the object is admitted.
@@ -201,15 +194,10 @@ impl ReviewService {
                 .with_hint(format!("{}; `cresset review reject` removes it", reason.remedy().unwrap_or_default())));
         }
 
-        self.check_policy_and_format(case, record.origin)
-    }
-
-    /// Checks that the current policy accepts a held object of `origin`, and that this software understands it.
-    fn check_policy_and_format(&self, case: &ReceivedCase, origin: HubId) -> Result<(), ServiceError> {
         // The policy or the sender's status may have changed, or a date in the marking may have passed.
         let view = self.open_stored_view(case)?;
         let leaf = self.store.logs.entry(&case.object.log, case.object.index)?.leaf;
-        if let Some(cause) = find_refusal_reason(&self.ingest, origin, &leaf, &view) {
+        if let Some(cause) = find_refusal_reason(&self.ingest, record.origin, &leaf, &view) {
             return Err(ServiceError::usage_error(format!("the policy in force refuses it: {cause}"))
                 .with_hint("`cresset review reject` removes it"));
         }
@@ -257,45 +245,39 @@ impl ReviewService {
         };
 
         match case {
-            ReviewQueueCase::Received(received) => self.add_sender_and_hold_reason(&mut summary, received),
-            ReviewQueueCase::Own(own) => Self::add_source_and_open_questions(&mut summary, own),
+            ReviewQueueCase::Received(received) => {
+                summary.kind = "received".to_owned();
+                summary.reason = received.reason.code().to_owned();
+                summary.words.clone_from(&received.words);
+
+                // A dropped or unreadable object is listed without its title, size and label.
+                if let Ok(Some(record)) = self.store.objects.object(&received.object)
+                    && record.standing != ObjectStatus::Dropped
+                {
+                    if let Ok(marking) = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX) {
+                        summary.words += &format!(" ({})", marking.tlp);
+                    }
+                    summary.units = record.units;
+                    summary.title = record.title;
+                }
+
+                if let Some(owner) = self.log.membership.snapshot().roster.hub_by_log(&received.object.log) {
+                    summary.source = owner.country.to_string();
+                }
+            }
+            ReviewQueueCase::Own(own) => {
+                let rules: Vec<&str> = own.questions.iter().map(|question| question.rule.as_str()).collect();
+                let descriptions: Vec<&str> = own.questions.iter().map(|question| question.words.as_str()).collect();
+
+                summary.kind = "own".to_owned();
+                summary.title.clone_from(&own.title);
+                summary.source.clone_from(&own.source);
+                summary.reason = rules.join(", ");
+                summary.words = descriptions.join("; ");
+                summary.units = own.questioned_units().len() as u64;
+            }
         }
         summary
-    }
-
-    /// Adds the sender of another hub's object, and why it is held.
-    fn add_sender_and_hold_reason(&self, summary: &mut CaseSummary, received: &ReceivedCase) {
-        summary.kind = "received".to_owned();
-        summary.reason = received.reason.code().to_owned();
-        summary.words.clone_from(&received.words);
-
-        // A dropped or unreadable object is listed without its title, size and label.
-        if let Ok(Some(record)) = self.store.objects.object(&received.object)
-            && record.standing != ObjectStatus::Dropped
-        {
-            if let Ok(marking) = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX) {
-                summary.words += &format!(" ({})", marking.tlp);
-            }
-            summary.units = record.units;
-            summary.title = record.title;
-        }
-
-        if let Some(owner) = self.log.membership.snapshot().roster.hub_by_log(&received.object.log) {
-            summary.source = owner.country.to_string();
-        }
-    }
-
-    /// Adds the source of one of this hub's objects, and its open questions.
-    fn add_source_and_open_questions(summary: &mut CaseSummary, own: &LocalReviewCase) {
-        let rules: Vec<&str> = own.questions.iter().map(|question| question.rule.as_str()).collect();
-        let descriptions: Vec<&str> = own.questions.iter().map(|question| question.words.as_str()).collect();
-
-        summary.kind = "own".to_owned();
-        summary.title.clone_from(&own.title);
-        summary.source.clone_from(&own.source);
-        summary.reason = rules.join(", ");
-        summary.words = descriptions.join("; ");
-        summary.units = own.questioned_units().len() as u64;
     }
 
     pub(crate) fn record_review_action(&self, uid: u32, reason: String, verb: &str, case: &ReviewQueueCase) {
@@ -325,7 +307,10 @@ fn suggest_actions_for_own_case(
     native: &[u8],
 ) -> Vec<String> {
     let mut advice = if own.has_distribution_question() {
-        vec![suggest_distribution_answer(format, id, native)]
+        let events = format.summarise(native).unwrap_or_default();
+        let has_label = events.iter().all(|event| matches!(event.label, StatedLabel::Tag(_)));
+        let label = if has_label { "" } else { " --label green" };
+        vec![format!("`cresset review answer {id}{label} --distribution connected --reason ...` allows sharing it")]
     } else {
         suggest_label_answers(id, own, parsed)
     };
@@ -339,14 +324,6 @@ fn suggest_actions_for_own_case(
     advice.push(format!("`cresset review reject {id} --reason ...` leaves them unreleased"));
     advice.push("`cresset review held` writes a request to the organisation that made it".to_owned());
     advice
-}
-
-/// Suggests the command that allows sharing a document, and labels it if it has no TLP tag.
-fn suggest_distribution_answer(format: &dyn Format, id: u64, native: &[u8]) -> String {
-    let events = format.summarise(native).unwrap_or_default();
-    let has_label = events.iter().all(|event| matches!(event.label, StatedLabel::Tag(_)));
-    let label = if has_label { "" } else { " --label green" };
-    format!("`cresset review answer {id}{label} --distribution connected --reason ...` allows sharing it")
 }
 
 /// Suggests the commands that resolve an unclear or missing label.

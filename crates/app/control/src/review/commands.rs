@@ -62,7 +62,9 @@ pub fn run_review_command(client: &ControlClient, command: &ReviewCommand, outpu
         }
     };
     let case = client.call(super::DECIDE, request)?;
-    output.print_success(&case, |case| render_decision(case, consequence))
+    output.print_success(&case, |case| {
+        format!("{} version {}: {consequence}\n", escape_untrusted(&case.uuid), case.version)
+    })
 }
 
 pub fn show_held_content(client: &ControlClient, output: Output) -> CommandResult {
@@ -136,10 +138,6 @@ fn render_case(answer: &ReviewCaseResponse) -> String {
     format!("{}\n{}\nWhat you can do\n{advice}", facts.render(), units.render())
 }
 
-fn render_decision(case: &CaseSummary, consequence: &str) -> String {
-    format!("{} version {}: {consequence}\n", escape_untrusted(&case.uuid), case.version)
-}
-
 fn render_answered_case(answer: &AnsweredCase, text: &publish::PublishText) -> String {
     let reminder = match escape_untrusted(&answer.at_the_source).to_string() {
         change if change.is_empty() => {
@@ -159,16 +157,6 @@ pub fn render_held_content(answer: &HeldContentResponse) -> String {
         return "Nothing is held only because it is unlabelled or unclear.\n".to_owned();
     }
 
-    let requests = answer.sources.iter().map(|source| {
-        let lines: Vec<String> = source.request.lines().map(escape_untrusted).collect();
-        let name = if source.source.is_empty() { "its source" } else { &source.source };
-        format!("\n---- to send to {} ----\n{}\n", escape_untrusted(name), lines.join("\n"))
-    });
-    format!("{}{}", render_held_table(answer), requests.collect::<String>())
-}
-
-/// Renders a row for each source and each rule that holds content of it.
-fn render_held_table(answer: &HeldContentResponse) -> String {
     let now = jiff::Timestamp::now().as_second().unsigned_abs();
     let mut table = Table::with_heading(0, &["source", "objects", "units", "oldest", "rule", "why"]);
     for source in &answer.sources {
@@ -181,7 +169,13 @@ fn render_held_table(answer: &HeldContentResponse) -> String {
             age.clear();
         }
     }
-    table.render()
+
+    let requests = answer.sources.iter().map(|source| {
+        let lines: Vec<String> = source.request.lines().map(escape_untrusted).collect();
+        let name = if source.source.is_empty() { "its source" } else { &source.source };
+        format!("\n---- to send to {} ----\n{}\n", escape_untrusted(name), lines.join("\n"))
+    });
+    format!("{}{}", table.render(), requests.collect::<String>())
 }
 
 #[cfg(test)]

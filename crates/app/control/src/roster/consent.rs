@@ -45,8 +45,14 @@ async fn consent(logs: LogQueryService, mut call: Call, query: ConsentQuery) -> 
     // The upload must match the digest that the operator gave. From here on, `successor` identifies the roster.
     let (version, successor) = validate_proposed_roster(log, &query.digest, &body)?;
 
-    // Count this operator's approval, and keep a record of who gave it.
-    let answer = record_approval(log, uid, version, successor);
+    // Count this operator's approval, and keep a record of who gave it. Both must be for the same digest.
+    let approval = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: log.now() };
+    let (users, until) = match log.state.roster_approvals.record_approval(approval) {
+        TwoPersonOutcome::First { until } => (vec![uid], Some(until.0)),
+        TwoPersonOutcome::Both { first } => (vec![first.uid, uid], None),
+    };
+    let answer = ConsentResponse { version: version.0, digest: successor.to_string(), users, until, logged: None };
+
     let by = OperatorAttribution { uid, reason: format!("digest {successor}"), at: log.now().0 };
     let action = format!("agree to roster version {version} without the old quorum");
     OperatorActionRecord { order: action, by }.write_or_fail(log)?;
@@ -103,16 +109,6 @@ fn validate_proposed_roster(
             ));
     }
     Ok((version, successor))
-}
-
-/// Records one operator's approval. Both approvals must be for the same roster digest.
-fn record_approval(log: &LocalLog, uid: u32, version: RosterVersion, successor: RosterDigest) -> ConsentResponse {
-    let approval = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: log.now() };
-    let (users, until) = match log.state.roster_approvals.record_approval(approval) {
-        TwoPersonOutcome::First { until } => (vec![uid], Some(until.0)),
-        TwoPersonOutcome::Both { first } => (vec![first.uid, uid], None),
-    };
-    ConsentResponse { version: version.0, digest: successor.to_string(), users, until, logged: None }
 }
 
 fn append_consent_leaf(log: &LocalLog, successor: RosterDigest) -> Result<LeafIndex, ServiceError> {

@@ -52,7 +52,12 @@ pub fn run_search_command(client: &ControlClient, arguments: &SearchArguments, o
         return show_value_lookup_table(client, arguments, output);
     }
 
-    let values = collect_values(arguments)?;
+    let mut values = arguments.values.clone();
+    if let Some(file) = &arguments.file {
+        let list = files::read_and_decode_text(file, VALUE_FILE_BYTES_MAX)?;
+        values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
+    }
+
     let result = search_values(client, &values, arguments)?;
     if result.response.found.indexing {
         eprintln!("{INDEXING}");
@@ -62,27 +67,13 @@ pub fn run_search_command(client: &ControlClient, arguments: &SearchArguments, o
     if result.response.found.values.iter().any(|value| !value.objects.is_empty()) {
         return Ok(ExitCode::Ok);
     }
-    Ok(report_no_match(&result, arguments, output))
-}
 
-/// Joins the values on the command line with those in the file that it names.
-fn collect_values(arguments: &SearchArguments) -> Result<Vec<String>, CommandError> {
-    let mut values = arguments.values.clone();
-    if let Some(file) = &arguments.file {
-        let list = files::read_and_decode_text(file, VALUE_FILE_BYTES_MAX)?;
-        values.extend(list.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
-    }
-    Ok(values)
-}
-
-/// Returns the exit code of a search that found nothing, and suggests a text search if that may help.
-fn report_no_match(result: &SearchOutput, arguments: &SearchArguments, output: Output) -> ExitCode {
     if !output.json && arguments.values.iter().any(|value| is_plain_text_value(value)) {
         eprintln!("hint: to find a name in titles and texts, use `cresset search --text WORDS`");
     }
 
     // An unreadable object may hold a value, so the hub cannot say that it has none.
-    if result.response.unreadable_objects > 0 { ExitCode::Integrity } else { ExitCode::NotFound }
+    Ok(if result.response.unreadable_objects > 0 { ExitCode::Integrity } else { ExitCode::NotFound })
 }
 
 /// Searches for the values in as many requests as the hub's limit requires, and joins the results.
@@ -104,26 +95,17 @@ fn search_values(
         unreadable_objects = response.unreadable_objects;
 
         if arguments.explain {
-            explanations.extend(fetch_explanations(client, request, arguments)?);
+            let explain_request = BlockListExplainRequest {
+                values: request.values,
+                limit: request.limit,
+                account: arguments.account.clone(),
+                min_score: arguments.min_score,
+            };
+            explanations.extend(client.call(super::listing::EXPLAIN, &explain_request)?.explanations);
         }
     }
 
     Ok(SearchOutput { response: SearchResponse { found, unreadable_objects }, explanations })
-}
-
-/// Asks the hub why each value is in the block lists, or is not.
-fn fetch_explanations(
-    client: &ControlClient,
-    request: ValueSearchRequest,
-    arguments: &SearchArguments,
-) -> Result<Vec<BlockListExplanation>, CommandError> {
-    let explain_request = BlockListExplainRequest {
-        values: request.values,
-        limit: request.limit,
-        account: arguments.account.clone(),
-        min_score: arguments.min_score,
-    };
-    Ok(client.call(super::listing::EXPLAIN, &explain_request)?.explanations)
 }
 
 fn render_output(result: &SearchOutput) -> String {
@@ -213,24 +195,8 @@ struct SearchFilterArguments {
 
 /// Searches objects by words and filters, and prints one page of hits as text, JSON or CSV.
 fn search_and_print_objects(client: &ControlClient, arguments: &SearchArguments, output: Output) -> CommandResult {
-    let request = build_request(arguments);
-    let page = client.call(SEARCH_OBJECTS, &AccountScopedRequest { account: arguments.account.clone(), request })?;
-
-    if page.indexing {
-        eprintln!("{INDEXING}");
-    }
-    for note in &page.ambiguous {
-        eprintln!("note: {}", escape_untrusted(note));
-    }
-
-    print_page(&page, arguments, output);
-    Ok(report_search_outcome(!page.hits.is_empty(), page.incomplete))
-}
-
-/// Translates the command's arguments into a search request.
-fn build_request(arguments: &SearchArguments) -> SearchRequest {
     let conditions = &arguments.conditions;
-    SearchRequest {
+    let request = SearchRequest {
         text: conditions.text.clone().unwrap_or_default(),
         values: arguments.values.clone(),
         topics: conditions.topic.clone(),
@@ -246,22 +212,27 @@ fn build_request(arguments: &SearchArguments) -> SearchRequest {
         limit: arguments.limit,
         cursor: conditions.cursor.clone(),
         export: arguments.csv.then_some(ResultExportFormat::Csv),
-    }
-}
+    };
+    let page = client.call(SEARCH_OBJECTS, &AccountScopedRequest { account: arguments.account.clone(), request })?;
 
-/// Prints the hits as CSV, text or JSON.
-fn print_page(page: &SearchPage, arguments: &SearchArguments, output: Output) {
-    let conditions = &arguments.conditions;
+    if page.indexing {
+        eprintln!("{INDEXING}");
+    }
+    for note in &page.ambiguous {
+        eprintln!("note: {}", escape_untrusted(note));
+    }
+
     if arguments.csv {
         // Notes go to standard error, so that standard output is valid CSV.
-        eprint!("{}{}", describe_search_fallback(page), render_paging_hints(page));
-        Output::TEXT.print(page, SearchPage::to_csv);
+        eprint!("{}{}", describe_search_fallback(&page), render_paging_hints(&page));
+        Output::TEXT.print(&page, SearchPage::to_csv);
     } else {
-        output.print(page, render_page);
+        output.print(&page, render_page);
         if !output.json && conditions.text.is_some() && conditions.sort.is_none() && page.hits.len() > 1 {
             eprintln!("hint: the latest to arrive come first; `--sort relevance` lists the best matches first");
         }
     }
+    Ok(report_search_outcome(!page.hits.is_empty(), page.incomplete))
 }
 
 fn render_page(page: &SearchPage) -> String {
@@ -274,13 +245,7 @@ fn render_page(page: &SearchPage) -> String {
 
 /// As in `cresset list`, with a line for the author's date, and one for the match if the title does not show it.
 fn render_hit(hit: &ObjectSearchHit) -> String {
-    let observed = hit.object.format_observed_days().map(|days| format!(", observed {days}")).unwrap_or_default();
-    let first_line = render_hit_columns(hit);
-    format!("{first_line}  reported {}{observed}\n{}", hit.object.format_reported_day(), render_snippet_line(hit))
-}
-
-/// Renders a hit in the columns of `cresset list`.
-fn render_hit_columns(ObjectSearchHit { object, .. }: &ObjectSearchHit) -> String {
+    let object = &hit.object;
     let title = match (object.title.as_str(), object.format.as_str()) {
         ("", format) => format!("({format}, no title)"),
         (title, "misp") => title.to_owned(),
@@ -291,7 +256,10 @@ fn render_hit_columns(ObjectSearchHit { object, .. }: &ObjectSearchHit) -> Strin
     let country = object.country.as_deref().unwrap_or("-");
     let (from, title) = format_origin_and_title_cells(country, object.imported_from.as_deref(), &title);
     let tlp = object.tlp.label().trim_start_matches("TLP:");
-    align_columns([&format_to_minute(object.stored_at), &from, tlp, &object.uuid, &title])
+    let first_line = align_columns([&format_to_minute(object.stored_at), &from, tlp, &object.uuid, &title]);
+
+    let observed = object.format_observed_days().map(|days| format!(", observed {days}")).unwrap_or_default();
+    format!("{first_line}  reported {}{observed}\n{}", object.format_reported_day(), render_snippet_line(hit))
 }
 
 /// Renders the text that matched. Empty if the title already shows it.

@@ -136,7 +136,16 @@ impl ValueSearchService {
         matches: ValueMatches<ObjectMatch>,
         is_only_value: bool,
     ) -> Result<ValueSearchResult, ServiceError> {
-        let (objects, non_exercise_records) = self.describe_matches(snapshot, matches.results)?;
+        let mut objects = Vec::with_capacity(matches.results.len());
+        let mut non_exercise_records = Vec::new();
+        for (record, content) in matches.results {
+            let object = self.build_found_object(snapshot, &record, content)?;
+            if !object.exercise {
+                non_exercise_records.push(record);
+            }
+            objects.push(object);
+        }
+
         let kind = sought.kind().to_owned();
         let reported_by = list_reporting_hub_countries(&objects);
 
@@ -155,52 +164,22 @@ impl ValueSearchService {
     ) -> Result<Vec<(usize, ObjectMatch)>, StoreError> {
         let mut results = Vec::new();
         for record in records {
-            for (value_index, content) in self.find_value_matches_in_object(&record, any_of, matcher)? {
+            // An unreadable object must not fail the whole search.
+            let Some(part) = self.catalog.open_matching(&record, any_of)? else { continue };
+
+            let schema = self.catalog.formats.schema(&record.format);
+            let is_message = record.format == MESSAGE_MEDIA_TYPE;
+            let title =
+                if is_message { MESSAGE_TITLE.to_owned() } else { extract_short_title(schema, part.view.units()) };
+            let units_by_value = find_matching_units(schema, &part, matcher);
+            let exercise = self.is_exercise(&record, &part)?;
+
+            for (value_index, units) in units_by_value {
+                let content = ContentMatch { title: title.clone(), exercise, units };
                 results.push((value_index, (record.clone(), content)));
             }
         }
         Ok(results)
-    }
-
-    /// Describes the objects that contain one value. Also returns the records of those that are not exercises.
-    fn describe_matches(
-        &self,
-        snapshot: &MembershipSnapshot,
-        results: Vec<ObjectMatch>,
-    ) -> Result<(Vec<FoundObject>, Vec<ObjectRecord>), ServiceError> {
-        let mut objects = Vec::with_capacity(results.len());
-        let mut non_exercise_records = Vec::new();
-        for (record, content) in results {
-            let object = self.build_found_object(snapshot, &record, content)?;
-            if !object.exercise {
-                non_exercise_records.push(record);
-            }
-            objects.push(object);
-        }
-        Ok((objects, non_exercise_records))
-    }
-
-    /// Opens an object, and returns a match for each searched value that it contains, with that value's index.
-    fn find_value_matches_in_object(
-        &self,
-        record: &ObjectRecord,
-        any_of: &[SearchTerm],
-        matcher: &TermMatcher<'_>,
-    ) -> Result<Vec<(usize, ContentMatch)>, StoreError> {
-        // An unreadable object must not fail the whole search.
-        let Some(part) = self.catalog.open_matching(record, any_of)? else { return Ok(Vec::new()) };
-
-        let schema = self.catalog.formats.schema(&record.format);
-        let is_message = record.format == MESSAGE_MEDIA_TYPE;
-        let title = if is_message { MESSAGE_TITLE.to_owned() } else { extract_short_title(schema, part.view.units()) };
-        let units_by_value = find_matching_units(schema, &part, matcher);
-        let exercise = self.is_exercise(record, &part)?;
-
-        let mut matches = Vec::new();
-        for (value_index, units) in units_by_value {
-            matches.push((value_index, ContentMatch { title: title.clone(), exercise, units }));
-        }
-        Ok(matches)
     }
 
     /// Whether any unit of the object is marked as an exercise.

@@ -103,7 +103,29 @@ pub fn check_clocks(peers: &[PeerResponse], now: UnixSeconds) -> Finding {
     // The clocks disagree, so take a vote. This hub votes too, with an offset of 0 from itself.
     offsets.push(0);
     let voters = connected.len() + 1;
-    diagnose_clock_skew_by_majority(&offsets, voters, &deviations.join(", "))
+    let deviations = deviations.join(", ");
+
+    if majority_agrees_with_offset(0, &offsets, voters) {
+        return Finding::warn(CLOCK_CHECK, format!("{deviations}; this hub agrees with the majority"), CALL);
+    }
+
+    let Some(common) = offsets.iter().find(|&&candidate| majority_agrees_with_offset(candidate, &offsets, voters))
+    else {
+        let remedy = "check this machine with `timedatectl`, then call the other hub";
+        return Finding::warn(
+            CLOCK_CHECK,
+            format!("{deviations}; without a majority, either clock may be wrong"),
+            remedy,
+        );
+    };
+
+    let own_offset = format_clock_offset(common.saturating_neg());
+    let text = format!("this hub's clock is {own_offset}; most other hubs agree with each other");
+    if common.unsigned_abs() > CLOCK_SKEW_SECONDS_MAX {
+        Finding::fail(CLOCK_CHECK, text, SET_CLOCK)
+    } else {
+        Finding::warn(CLOCK_CHECK, text, SET_CLOCK)
+    }
 }
 
 /// Warns while the clock is `lag_s` seconds ahead of the confirmed time.
@@ -130,31 +152,6 @@ fn describe_clock_deviation(peer: &PeerResponse) -> Option<String> {
         return None;
     }
     Some(format!("the clock of {} is {}", peer.country, format_clock_offset(offset_s)))
-}
-
-/// Decides by majority whose clock is wrong. `offsets` are in seconds from this hub's clock.
-fn diagnose_clock_skew_by_majority(offsets: &[i64], voters: usize, deviations: &str) -> Finding {
-    if majority_agrees_with_offset(0, offsets, voters) {
-        return Finding::warn(CLOCK_CHECK, format!("{deviations}; this hub agrees with the majority"), CALL);
-    }
-
-    let Some(common) = offsets.iter().find(|&&candidate| majority_agrees_with_offset(candidate, offsets, voters))
-    else {
-        let remedy = "check this machine with `timedatectl`, then call the other hub";
-        return Finding::warn(
-            CLOCK_CHECK,
-            format!("{deviations}; without a majority, either clock may be wrong"),
-            remedy,
-        );
-    };
-
-    let own_offset = format_clock_offset(common.saturating_neg());
-    let text = format!("this hub's clock is {own_offset}; most other hubs agree with each other");
-    if common.unsigned_abs() > CLOCK_SKEW_SECONDS_MAX {
-        Finding::fail(CLOCK_CHECK, text, SET_CLOCK)
-    } else {
-        Finding::warn(CLOCK_CHECK, text, SET_CLOCK)
-    }
 }
 
 /// Whether more than half of the `voters` have a clock offset close to `candidate`.

@@ -25,13 +25,6 @@ const NORMAL_EXTRACT_LAG: u64 = 100;
 
 /// Renders the output of `cresset peer list`.
 pub fn render_peers(answer: &PeersResponse) -> String {
-    let table = render_peer_table(answer);
-    let notes = render_peer_problems(answer);
-    if notes.is_empty() { table } else { format!("{table}\n{notes}") }
-}
-
-/// Renders a row for each other hub.
-fn render_peer_table(answer: &PeersResponse) -> String {
     let mut table = Table::with_heading(
         0,
         &["hub", "domain", "standing", "session", "mirrored", "lag", "pq", "log", "head", "wire"],
@@ -55,11 +48,9 @@ fn render_peer_table(answer: &PeersResponse) -> String {
             &peer.wire_version.map_or_else(|| "unknown".to_owned(), |version| version.to_string()),
         ]);
     }
-    table.render()
-}
+    let table = table.render();
 
-/// Renders problems of connections and clocks, which are too long for a cell.
-fn render_peer_problems(answer: &PeersResponse) -> String {
+    // Problems of connections and clocks are too long for a cell.
     let mut notes = Table::new(0);
     for peer in &answer.peers {
         if let Some(problem) = checks::describe_connection_problem(peer) {
@@ -69,14 +60,32 @@ fn render_peer_problems(answer: &PeersResponse) -> String {
     if let Some(warning) = &answer.clock_warning {
         notes.add_row(["clock", warning]);
     }
-    notes.render()
+    let notes = notes.render();
+    if notes.is_empty() { table } else { format!("{table}\n{notes}") }
 }
 
 /// Renders the output of `cresset status`.
 pub fn render_status(answer: &StatusResponse) -> String {
     let mut table = Table::new(0);
-    add_membership_rows(&mut table, answer);
-    add_log_rows(&mut table, answer);
+    table.add_row(["hub", &answer.hub]);
+    table.add_row(["consortium", &format!("{} ({})", answer.consortium, answer.consortium_id)]);
+    table.add_row([
+        "roster",
+        &format!("version {}, until {}", answer.roster_version, format_utc_time(answer.roster_expires)),
+    ]);
+    table.add_row(["wire version", &describe_wire_versions(&answer.wire_version)]);
+    table.add_row(["groups", &format_groups(answer)]);
+
+    table.add_row(["log", &format!("{}: {} leaves, {} signed", answer.origin, answer.size, answer.signed_size)]);
+    table.add_row(["signing", &answer.gate.to_string()]);
+    if let Some(database) = &answer.database {
+        table.add_row(["database", database]);
+    }
+    table.add_row(["openings", &format!("backed up to leaf {}", answer.backed_up)]);
+    let custody = if answer.pq == PqKeyStorage::Token { "on the token" } else { "on disk, wrapped by the token" };
+    table.add_row(["post-quantum keys", custody]);
+    table.add_row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
+
     add_workload_rows(&mut table, answer);
     for line in &history::commands::format_progress_lines(&answer.history) {
         table.add_row(["history", line]);
@@ -96,31 +105,6 @@ pub fn render_status(answer: &StatusResponse) -> String {
     table.render()
 }
 
-/// Adds the rows about the hub's place in its consortium.
-fn add_membership_rows(table: &mut Table, answer: &StatusResponse) {
-    table.add_row(["hub", &answer.hub]);
-    table.add_row(["consortium", &format!("{} ({})", answer.consortium, answer.consortium_id)]);
-    table.add_row([
-        "roster",
-        &format!("version {}, until {}", answer.roster_version, format_utc_time(answer.roster_expires)),
-    ]);
-    table.add_row(["wire version", &describe_wire_versions(&answer.wire_version)]);
-    table.add_row(["groups", &format_groups(answer)]);
-}
-
-/// Adds the rows about how the log is signed, stored and replicated.
-fn add_log_rows(table: &mut Table, answer: &StatusResponse) {
-    table.add_row(["log", &format!("{}: {} leaves, {} signed", answer.origin, answer.size, answer.signed_size)]);
-    table.add_row(["signing", &answer.gate.to_string()]);
-    if let Some(database) = &answer.database {
-        table.add_row(["database", database]);
-    }
-    table.add_row(["openings", &format!("backed up to leaf {}", answer.backed_up)]);
-    let custody = if answer.pq == PqKeyStorage::Token { "on the token" } else { "on disk, wrapped by the token" };
-    table.add_row(["post-quantum keys", custody]);
-    table.add_row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
-}
-
 /// Adds the rows that count the stored objects and the work that is waiting.
 fn add_workload_rows(table: &mut Table, answer: &StatusResponse) {
     let mut objects = format_count(answer, CappedCount::Objects, answer.objects);
@@ -133,11 +117,7 @@ fn add_workload_rows(table: &mut Table, answer: &StatusResponse) {
         let lag = format!("{} changes to go; lists and reports are complete, but slower", answer.extract_lag);
         table.add_row(["warming up", &lag]);
     }
-    add_queue_rows(table, answer);
-}
 
-/// Adds the rows that count what is queued or was not accepted.
-fn add_queue_rows(table: &mut Table, answer: &StatusResponse) {
     let waiting = format!(
         "{} envelopes to fetch, {} deliveries to make, {} publishes on hold",
         answer.envelopes_missing,

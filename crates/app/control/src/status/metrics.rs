@@ -187,7 +187,7 @@ impl StatusService {
             barred: snapshot.barred.keys().filter_map(|hub| Some(snapshot.roster.hub(hub)?.domain.clone())).collect(),
             stopped: snapshot.stopped.is_some(),
             roster_expires: snapshot.roster.body().expires.0,
-            deadlines: self.list_deadlines_with_urgency(),
+            deadlines: self.collect_deadlines().into_iter().map(|it| (it.urgency_level(self.log.now()), it)).collect(),
 
             // Background jobs and outside systems.
             last_backup: backup::read_last_backup_time(&self.store).unwrap_or(0),
@@ -201,11 +201,6 @@ impl StatusService {
             ready: self.list_readiness_problems().is_empty(),
             unreadable_figures: failures.0,
         }
-    }
-
-    fn list_deadlines_with_urgency(&self) -> Vec<(DeadlineLevel, Deadline)> {
-        let deadlines = self.collect_deadlines().into_iter();
-        deadlines.map(|deadline| (deadline.urgency_level(self.log.now()), deadline)).collect()
     }
 
     /// Why the hub cannot publish; empty if it can. The texts are fixed, because the endpoint is unauthenticated.

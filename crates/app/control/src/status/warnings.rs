@@ -66,7 +66,12 @@ impl StatusService {
         operator_warnings.extend(findings.iter().filter_map(checks::format_warning));
         operator_warnings.extend(self.targets.list_statuses().iter().filter_map(targets::format_failure_warning));
         operator_warnings.extend(self.list_failing_jobs().iter().map(describe_failing_job));
-        operator_warnings.extend(describe_missed_updates(missed));
+        match missed {
+            Ok(missed) => operator_warnings.extend(missed.iter().map(ToString::to_string)),
+            Err(error) => {
+                operator_warnings.push(format!("cannot list the updates that hubs have missed: {}", error.message))
+            }
+        }
         operator_warnings.extend(self.holds.describe_unsent_publishes());
         operator_warnings.extend(self.withdrawals.collect_backlog_warnings());
         operator_warnings.extend(self.block_lists.list_growth_warnings());
@@ -89,7 +94,16 @@ impl StatusService {
         let snapshot = self.log.membership.snapshot();
 
         // Problems of storage, membership and other hubs' logs come first.
-        let mut warnings = self.collect_storage_warnings();
+        let mut warnings = Vec::from_iter(self.disk.format_unreadable_warning());
+        if let Some((finding, remedy)) =
+            describe_missing_attachments_and_remedy(self.disk.attachments.missing_file_count())
+        {
+            warnings.push(format!("{finding}: {remedy}"));
+        }
+        if let Some(cause) = self.lease.as_ref().and_then(Lease::scrub_failure) {
+            warnings.push(cause.problem().context("an erasure is not complete").one_line());
+        }
+
         warnings.extend(describe_unwritten_activity(self.log.activity.counts()));
         let conflicts = self.log.membership.list_roster_conflicts();
         warnings.extend(conflicts.iter().map(|conflict| format!("{conflict}; {ROSTER_CONFLICT_REMEDY}")));
@@ -118,7 +132,12 @@ impl StatusService {
         warnings.extend(certificate::revocation_warnings(&self.lifecycle));
         warnings.extend(self.contacts.describe_own_contacts_problem(now));
         warnings.extend(self.describe_pending_republication());
-        warnings.extend(list_roster_warnings(&snapshot, now));
+        for warning in &snapshot.roster.warnings(now) {
+            // These two are reported as deadlines.
+            if !matches!(warning, RosterWarning::LastEncryptionKey(..) | RosterWarning::VettingDue(_)) {
+                warnings.push(warning.to_string());
+            }
+        }
         warnings
     }
 
@@ -152,20 +171,6 @@ impl StatusService {
             )),
             Err(error) => Some(error.to_string()),
         }
-    }
-
-    /// Warnings about data that is lost, and about erased data that is still on disk.
-    fn collect_storage_warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::from_iter(self.disk.format_unreadable_warning());
-        if let Some((finding, remedy)) =
-            describe_missing_attachments_and_remedy(self.disk.attachments.missing_file_count())
-        {
-            warnings.push(format!("{finding}: {remedy}"));
-        }
-        if let Some(cause) = self.lease.as_ref().and_then(Lease::scrub_failure) {
-            warnings.push(cause.problem().context("an erasure is not complete").one_line());
-        }
-        warnings
     }
 
     /// Database errors are reported elsewhere.
@@ -263,26 +268,6 @@ fn describe_roster_approved_without_quorum(snapshot: &MembershipSnapshot) -> Opt
         "roster version {} was approved by the hubs and the root key without the old quorum; ask the officers for the next version at once",
         snapshot.roster.version()
     ))
-}
-
-/// Lists the roster's own warnings.
-fn list_roster_warnings(snapshot: &MembershipSnapshot, now: UnixSeconds) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for warning in &snapshot.roster.warnings(now) {
-        // These two are reported as deadlines.
-        if !matches!(warning, RosterWarning::LastEncryptionKey(..) | RosterWarning::VettingDue(_)) {
-            warnings.push(warning.to_string());
-        }
-    }
-    warnings
-}
-
-/// Describes the updates that other hubs have missed, or why they cannot be listed.
-fn describe_missed_updates(missed: Result<&[MissedUpdates], &ServiceError>) -> Vec<String> {
-    match missed {
-        Ok(missed) => missed.iter().map(ToString::to_string).collect(),
-        Err(error) => vec![format!("cannot list the updates that hubs have missed: {}", error.message)],
-    }
 }
 
 #[cfg(test)]

@@ -140,7 +140,14 @@ fn find_value(
         let request = SubjectFindRequest { value: value.to_owned(), rest: rest.clone(), from: results.next.take() };
         let step = client.call(super::FIND, &request)?;
 
-        results = merge_results(results, step);
+        results.objects.extend(step.objects);
+        results = SubjectSearchResults {
+            objects: results.objects,
+            searched: results.searched + step.searched,
+            unreadable: results.unreadable + step.unreadable,
+            total: results.total.or(step.total),
+            ..step
+        };
 
         bar.set_length(results.total.unwrap_or_default());
         bar.set_position(results.searched);
@@ -148,18 +155,6 @@ fn find_value(
             bar.finish_and_clear();
             return Ok(results);
         }
-    }
-}
-
-/// Adds the results of one more request to those so far.
-fn merge_results(mut results: SubjectSearchResults, step: SubjectSearchResults) -> SubjectSearchResults {
-    results.objects.extend(step.objects);
-    SubjectSearchResults {
-        objects: results.objects,
-        searched: results.searched + step.searched,
-        unreadable: results.unreadable + step.unreadable,
-        total: results.total.or(step.total),
-        ..step
     }
 }
 
@@ -181,7 +176,12 @@ fn erase_or_rectify(
     }
 
     // Print the plan first: after the erasure, the recipients of the value can no longer be determined.
-    print_plan(&found, rest, output);
+    let plan = format!("{}{}", render_findings(&found), render_plan(&found, rest));
+    if output.json {
+        eprint!("{plan}")
+    } else {
+        print!("{plan}")
+    }
 
     // Besides shared objects, other stored items may hold the value. Ask first, unless `--yes` was given.
     let (objects, items) = select_objects_and_items(&found, rest);
@@ -191,19 +191,15 @@ fn erase_or_rectify(
         return Ok(ExitCode::Failure);
     }
 
-    let template = build_request_template(value, rest, &change.reason);
+    let reason = change.reason.clone();
+    let template =
+        SubjectEraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() };
     let report = send_erase_requests(client, &template, items, &objects)?;
 
     let exit_code = choose_exit_code(rest, &found, &report);
     let summary = if has_work { render_erasure(&report) } else { "Nothing was changed.".to_owned() };
     output.print(&SubjectChangeReport { found, done: Some(report) }, |_| summary);
     Ok(exit_code)
-}
-
-/// Builds a request without targets. The work is split into several requests, each of which adds its own.
-fn build_request_template(value: String, rest: &RemainderAction, reason: &str) -> SubjectEraseRequest {
-    let reason = reason.to_owned();
-    SubjectEraseRequest { value, rest: rest.clone(), reason, objects: Vec::new(), items: Default::default() }
 }
 
 /// An obstacle to publishing again fails a correction, but does not stop an erasure. A version that could not be searched may
@@ -215,12 +211,6 @@ fn choose_exit_code(rest: &RemainderAction, found: &SubjectSearchResults, report
 
     let is_correction = matches!(rest, RemainderAction::Replace(_));
     if is_correction && has_unpublishable_object(found, report) { ExitCode::Failure } else { ExitCode::Ok }
-}
-
-/// Prints what was found and what will be done with it; to standard error if the output is JSON.
-fn print_plan(found: &SubjectSearchResults, rest: &RemainderAction, output: Output) {
-    let plan = format!("{}{}", render_findings(found), render_plan(found, rest));
-    if output.json { eprint!("{plan}") } else { print!("{plan}") }
 }
 
 /// Returns the UUIDs of the objects to change, and the other items to change.
@@ -261,11 +251,20 @@ fn send_erase_requests(
     items: &[SubjectDataItem],
     objects: &[&String],
 ) -> Result<ErasureReport, CommandError> {
+    // One request covers all items, and one each object.
+    let mut requests = Vec::new();
+    if !items.is_empty() {
+        requests.push(SubjectEraseRequest { items: items.iter().cloned().collect(), ..template.clone() });
+    }
+    for &uuid in objects {
+        requests.push(SubjectEraseRequest { objects: vec![uuid.clone()], ..template.clone() });
+    }
+
     let bar = new_progress_bar("erasing");
     bar.set_length(objects.len() as u64);
 
     let mut report = ErasureReport::default();
-    for request in build_erase_requests(template, items, objects) {
+    for request in requests {
         // What was erased before an error cannot be found again, so print it now.
         let step = client.call(super::ERASE, &request).inspect_err(|_| {
             eprintln!("{}Keep the list above, and run the command again for the remainder.", render_erasure(&report));
@@ -279,22 +278,6 @@ fn send_erase_requests(
 
     bar.finish_and_clear();
     Ok(report)
-}
-
-/// Builds one request for all `items`, and one for each object.
-fn build_erase_requests(
-    template: &SubjectEraseRequest,
-    items: &[SubjectDataItem],
-    objects: &[&String],
-) -> Vec<SubjectEraseRequest> {
-    let mut requests = Vec::new();
-    if !items.is_empty() {
-        requests.push(SubjectEraseRequest { items: items.iter().cloned().collect(), ..template.clone() });
-    }
-    for &uuid in objects {
-        requests.push(SubjectEraseRequest { objects: vec![uuid.clone()], ..template.clone() });
-    }
-    requests
 }
 
 const DERIVED_WARNING: &str = "warning: every hub's notes, case entries and other derived objects go too, even those without \
@@ -360,7 +343,12 @@ pub fn render_plan(found: &SubjectSearchResults, rest: &RemainderAction) -> Stri
     }
 
     for item in &found.items {
-        let action = describe_item_action(item, rest);
+        let action = match rest {
+            RemainderAction::Replace(_) => "no change: edit it, or erase it",
+            _ if item.keeps_rest && item.object.is_none() => "take the value out, and keep the rest",
+            _ if item.keeps_rest => "take the value out; the rest stays queued",
+            _ => "delete it as a whole",
+        };
         table.add_row([&format!("{} {}", item.kind, escape_untrusted(&item.id)), action]);
     }
 
@@ -375,16 +363,6 @@ fn list_withdrawn_derivatives<'o>(object: &'o SubjectObjectMatch, rest: &Remaind
         return &[];
     }
     &object.derived
-}
-
-/// Says what will be done with an item that is not a stored object.
-fn describe_item_action(item: &SubjectDataItem, rest: &RemainderAction) -> &'static str {
-    match rest {
-        RemainderAction::Replace(_) => "no change: edit it, or erase it",
-        _ if item.keeps_rest && item.object.is_none() => "take the value out, and keep the rest",
-        _ if item.keeps_rest => "take the value out; the rest stays queued",
-        _ => "delete it as a whole",
-    }
 }
 
 fn describe_planned_action(object: &SubjectObjectMatch, rest: &RemainderAction) -> String {
@@ -415,7 +393,14 @@ pub fn render_erasure(report: &ErasureReport) -> String {
     let mut text = format!("Done:\n{}", table.render());
 
     for entry in &report.items {
-        text += &describe_erased_item(entry);
+        let name = describe_item(entry);
+        text += &if !entry.keeps_rest {
+            format!("  deleted {name}\n")
+        } else if entry.object.is_none() {
+            format!("  took the value out of {name}\n")
+        } else {
+            format!("  took the value out of {name}; the rest waits under a new number\n")
+        };
     }
     for entry in &report.held_items {
         text += &format!("  a legal hold keeps {}\n", describe_item(entry));
@@ -425,18 +410,6 @@ pub fn render_erasure(report: &ErasureReport) -> String {
         text.push_str("`cresset object withdrawals UUID` shows which hubs have destroyed their copy.\n");
     }
     text
-}
-
-/// Says in one line whether an item was deleted, or only lost the value.
-fn describe_erased_item(entry: &SubjectDataItem) -> String {
-    let name = describe_item(entry);
-    if !entry.keeps_rest {
-        format!("  deleted {name}\n")
-    } else if entry.object.is_none() {
-        format!("  took the value out of {name}\n")
-    } else {
-        format!("  took the value out of {name}; the rest waits under a new number\n")
-    }
 }
 
 /// Lists, in one line, what an erasure did to an object.

@@ -73,30 +73,7 @@ pub fn run_withdrawals_command(
 pub fn render_withdrawal(answer: &WithdrawResponse) -> String {
     let WithdrawResponse { object, class, .. } = answer;
     let versions = pluralise_count(answer.versions, "version");
-    let mut table = build_recipient_table(answer);
 
-    if answer.dry_run {
-        for uuid in &answer.derived {
-            table.add_row(["derived", &format!("{uuid} would be withdrawn with it")]);
-        }
-        return format!("{object} would be withdrawn ({class}, {versions}).\n{}Nothing was changed.", table.render());
-    }
-
-    add_outcome_rows(&mut table, answer);
-    let verb = if answer.repeated { "was withdrawn before" } else { "is withdrawn" };
-    let warning = if answer.signed {
-        ""
-    } else {
-        "The withdrawal is stored but not signed yet, so other hubs do not know it; `cresset status` says why.\n"
-    };
-    format!(
-        "{object} {verb} ({class}, {versions}).\n{}{warning}Receipts: cresset object withdrawals {object}",
-        table.render()
-    )
-}
-
-/// Starts a table with the hubs that were given the object.
-fn build_recipient_table(answer: &WithdrawResponse) -> Table {
     let mut table = Table::new(2);
     let nobody = if answer.recipients_incomplete { "unknown" } else { "no other hub" };
     let recipients = if answer.recipients.is_empty() { nobody.to_owned() } else { answer.recipients.join(" ") };
@@ -107,11 +84,14 @@ fn build_recipient_table(answer: &WithdrawResponse) -> Table {
             "a restore lost the record of its release; if it had TLP:RED parts, call the hubs that got them",
         ]);
     }
-    table
-}
 
-/// Adds the state of this hub's copy, the derived objects, and the hubs that could not be told.
-fn add_outcome_rows(table: &mut Table, answer: &WithdrawResponse) {
+    if answer.dry_run {
+        for uuid in &answer.derived {
+            table.add_row(["derived", &format!("{uuid} would be withdrawn with it")]);
+        }
+        return format!("{object} would be withdrawn ({class}, {versions}).\n{}Nothing was changed.", table.render());
+    }
+
     table.add_row(["this hub", &answer.here.as_ref().map_or_else(String::new, describe_copy)]);
     for uuid in &answer.derived {
         table.add_row(["derived", &format!("{uuid} is withdrawn with it")]);
@@ -119,6 +99,17 @@ fn add_outcome_rows(table: &mut Table, answer: &WithdrawResponse) {
     for hub in &answer.undelivered {
         table.add_row(["NOT SENT to", &hub.to_string()]);
     }
+
+    let verb = if answer.repeated { "was withdrawn before" } else { "is withdrawn" };
+    let warning = if answer.signed {
+        ""
+    } else {
+        "The withdrawal is stored but not signed yet, so other hubs do not know it; `cresset status` says why.\n"
+    };
+    format!(
+        "{object} {verb} ({class}, {versions}).\n{}{warning}Receipts: cresset object withdrawals {object}",
+        table.render()
+    )
 }
 
 /// Renders one line per withdrawal.

@@ -14,8 +14,8 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, withdrawals};
 use cresset_hub::withdrawal::{
-    Class, ComplianceStatus, DestructionScope, LocalWithdrawalOutcome, LocalWithdrawalRequest, WithdrawalCase,
-    WithdrawalRecord, Withdrawals, class_name, parse_class,
+    ComplianceStatus, DestructionScope, LocalWithdrawalRequest, WithdrawalCase, WithdrawalRecord, Withdrawals,
+    class_name, parse_class,
 };
 use cresset_misp::MispGateway;
 use cresset_network::Receipt;
@@ -140,7 +140,16 @@ impl WithdrawalService {
         let outcome = if request.dry_run {
             self.withdrawals.preview_withdrawal(&uuid)?
         } else {
-            self.execute_withdrawal(uid, uuid, class, reason, request.now)?
+            let by = format!("user {uid}");
+            let outcome =
+                self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason: reason.clone(), by })?;
+            let action = format!("withdraw {} ({})", uuid.hyphenated(), class_name(class));
+            self.action_log.record_action(uid, action, reason);
+
+            if request.now {
+                self.withdrawals.confirm_and_destroy(DestructionScope::Object(uuid))?;
+            }
+            outcome
         };
 
         // Report the class that is in force. An earlier withdrawal of the object may have set another one.
@@ -164,25 +173,6 @@ impl WithdrawalService {
         })
     }
 
-    /// Withdraws an object in the name of operator `uid`. `destroys_now` also confirms the destruction of this hub's copy.
-    fn execute_withdrawal(
-        &self,
-        uid: u32,
-        uuid: ObjectUuid,
-        class: Class,
-        reason: String,
-        destroys_now: bool,
-    ) -> Result<LocalWithdrawalOutcome, ServiceError> {
-        let by = format!("user {uid}");
-        let outcome = self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason: reason.clone(), by })?;
-        self.action_log.record_action(uid, format!("withdraw {} ({})", uuid.hyphenated(), class_name(class)), reason);
-
-        if destroys_now {
-            self.withdrawals.confirm_and_destroy(DestructionScope::Object(uuid))?;
-        }
-        Ok(outcome)
-    }
-
     /// Lists withdrawals, after fetching current receipts from the other hubs.
     pub async fn refresh_receipts_and_list(
         &self,
@@ -199,7 +189,13 @@ impl WithdrawalService {
         withdrawals::refresh_receipts(&self.sync, &records).await;
         block_in_place(|| {
             // Read the records again, now with the receipts that were just fetched.
-            let own = self.reload_own_withdrawals(&records)?;
+            let mut own = Vec::new();
+            for record in &records {
+                if let Some(current) = self.withdrawals.find_record(&record.uuid)? {
+                    own.push(self.describe_own_withdrawal(&current)?);
+                }
+            }
+
             let foreign = cases.into_iter().filter(|case| case.origin != self.log.me);
             self.add_kept_envelopes(WithdrawalsResponse::new(own, omitted, self.merge_cases_by_object(foreign)?, limit))
         })
@@ -220,17 +216,6 @@ impl WithdrawalService {
         Ok((records, cases))
     }
 
-    /// Describes these withdrawals as they are stored now.
-    fn reload_own_withdrawals(&self, records: &[WithdrawalRecord]) -> Result<Vec<OwnWithdrawal>, ServiceError> {
-        let mut own = Vec::new();
-        for record in records {
-            if let Some(current) = self.withdrawals.find_record(&record.uuid)? {
-                own.push(self.describe_own_withdrawal(&current)?);
-            }
-        }
-        Ok(own)
-    }
-
     /// Confirms the destruction of this hub's copy of one withdrawn object, or of all that one hub withdrew, and
     /// records the operator.
     pub fn confirm_destruction(
@@ -244,7 +229,19 @@ impl WithdrawalService {
             None => String::new(),
         };
 
-        let (selection, name) = self.parse_destruction_scope(request.object.as_deref(), request.from.as_deref())?;
+        let (selection, name) = match (&request.object, &request.from) {
+            (Some(object), None) => {
+                let uuid = parse_uuid(object)?;
+                (DestructionScope::Object(uuid), uuid.hyphenated())
+            }
+            (None, Some(hub)) => {
+                let roster = self.log.membership.snapshot().roster.clone();
+                let hub = roster.find(hub).map_err(ServiceError::not_found_with_message)?;
+                (DestructionScope::From(hub.id), format!("all that {} withdrew", hub.domain))
+            }
+            _ => return Err(ServiceError::usage_error("name either one object or one hub")),
+        };
+
         let cases = self.withdrawals.confirm_and_destroy(selection)?;
         if cases.is_empty()
             && let DestructionScope::Object(uuid) = selection
@@ -264,26 +261,6 @@ impl WithdrawalService {
             *response.kept_envelopes.entry(domain).or_default() += count;
         }
         Ok(response)
-    }
-
-    /// Resolves either an object or a hub into what to destroy, with a description for the action log.
-    fn parse_destruction_scope(
-        &self,
-        object: Option<&str>,
-        hub: Option<&str>,
-    ) -> Result<(DestructionScope, String), ServiceError> {
-        Ok(match (object, hub) {
-            (Some(object), None) => {
-                let uuid = parse_uuid(object)?;
-                (DestructionScope::Object(uuid), uuid.hyphenated())
-            }
-            (None, Some(hub)) => {
-                let roster = self.log.membership.snapshot().roster.clone();
-                let hub = roster.find(hub).map_err(ServiceError::not_found_with_message)?;
-                (DestructionScope::From(hub.id), format!("all that {} withdrew", hub.domain))
-            }
-            _ => return Err(ServiceError::usage_error("name either one object or one hub")),
-        })
     }
 
     pub(super) fn count_backlog(&self) -> Result<WithdrawalBacklog, ServiceError> {
@@ -325,23 +302,6 @@ impl WithdrawalService {
     /// Describes one of this hub's withdrawals, with the receipt of each other hub that received the object or may
     /// relay it.
     pub fn describe_own_withdrawal(&self, withdrawal: &WithdrawalRecord) -> Result<OwnWithdrawal, ServiceError> {
-        let hubs = self.list_hub_receipts(withdrawal);
-        Ok(OwnWithdrawal {
-            object: withdrawal.uuid.hyphenated(),
-            class: class_name(withdrawal.class.0).to_owned(),
-            reason: withdrawal.reason.clone(),
-            by: withdrawal.by.clone(),
-            at: withdrawal.at.0,
-            versions: withdrawal.version_count(),
-            here: self.load_own_copy_status(&withdrawal.uuid)?,
-            hubs,
-            recipients_incomplete: withdrawal.may_lack_hubs(),
-        })
-    }
-
-    /// Lists each other hub that may hold a copy of an object that this hub has withdrawn (taken back), with what
-    /// it has reported about that copy. An operator sees from this who has yet to hide or destroy it.
-    fn list_hub_receipts(&self, withdrawal: &WithdrawalRecord) -> Vec<HubReceipt> {
         let snapshot = self.log.membership.snapshot();
         let peers = self.sync.network.peers();
 
@@ -368,7 +328,18 @@ impl WithdrawalService {
 
         // Recipients come before hubs that only relayed ciphertext.
         hubs.sort_by_key(|hub| (!hub.recipient, hub.country.clone()));
-        hubs
+
+        Ok(OwnWithdrawal {
+            object: withdrawal.uuid.hyphenated(),
+            class: class_name(withdrawal.class.0).to_owned(),
+            reason: withdrawal.reason.clone(),
+            by: withdrawal.by.clone(),
+            at: withdrawal.at.0,
+            versions: withdrawal.version_count(),
+            here: self.load_own_copy_status(&withdrawal.uuid)?,
+            hubs,
+            recipients_incomplete: withdrawal.may_lack_hubs(),
+        })
     }
 
     /// The state of this hub's own copy; `None` if only other hubs' copies were withdrawn.

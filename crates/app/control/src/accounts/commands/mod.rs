@@ -392,11 +392,7 @@ fn format_rights(account: &AccountSummary) -> String {
         AccountKind::Officer => return "proposals".to_owned(),
         AccountKind::Auditor => return "access log".to_owned(),
     };
-    format!("{tlp}{}", format_permissions(account))
-}
 
-/// Lists an account's groups, permissions and assets, each after a semicolon.
-fn format_permissions(account: &AccountSummary) -> String {
     let groups = &account.groups;
     let groups = if groups.is_empty() {
         String::new()
@@ -418,5 +414,5 @@ fn format_permissions(account: &AccountSummary) -> String {
     let language = account.language.as_ref().map(|tag| format!("; language {tag}")).unwrap_or_default();
     let zone = account.time_zone.as_ref().map(|zone| format!("; {zone}")).unwrap_or_default();
 
-    format!("{groups}{writes}{alerts}{administers}{assistant}{assets}{times}{stix}{language}{zone}")
+    format!("{tlp}{groups}{writes}{alerts}{administers}{assistant}{assets}{times}{stix}{language}{zone}")
 }

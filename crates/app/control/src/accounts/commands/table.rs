@@ -146,7 +146,19 @@ fn render_import_report(report: &ImportReport, keys_path: &Path) -> String {
     let heading = if report.dry_run { "Dry run, nothing is changed" } else { "Imported" };
 
     let mut lines = vec![format!("{heading}: {created} new, {updated} updated, {unchanged} unchanged.")];
-    lines.extend(format_changed_account_lines(report));
+
+    let mut table = Table::new(2);
+    for account in report.accounts.iter().take(LISTED_MAX) {
+        let line = format!("line {}", account.line);
+        let change = if account.created { "new" } else { "updated" };
+        table.add_row([line.as_str(), change, account.name.as_str(), account.organisation.as_str()]);
+    }
+
+    lines.extend(table.render().lines().map(str::to_owned));
+    let unlisted = report.accounts.len().saturating_sub(LISTED_MAX);
+    if unlisted > 0 {
+        lines.push(format!("  and {unlisted} more"));
+    }
 
     if report.keys > 0 && !report.dry_run {
         let count = pluralise_count(report.keys, "API key");
@@ -161,23 +173,6 @@ fn render_import_report(report: &ImportReport, keys_path: &Path) -> String {
     }
 
     lines.join("\n")
-}
-
-/// Returns a line for each of the first changed accounts, and one that counts the others.
-fn format_changed_account_lines(report: &ImportReport) -> Vec<String> {
-    let mut table = Table::new(2);
-    for account in report.accounts.iter().take(LISTED_MAX) {
-        let line = format!("line {}", account.line);
-        let change = if account.created { "new" } else { "updated" };
-        table.add_row([line.as_str(), change, account.name.as_str(), account.organisation.as_str()]);
-    }
-
-    let mut lines: Vec<_> = table.render().lines().map(str::to_owned).collect();
-    let unlisted = report.accounts.len().saturating_sub(LISTED_MAX);
-    if unlisted > 0 {
-        lines.push(format!("  and {unlisted} more"));
-    }
-    lines
 }
 
 #[cfg(test)]

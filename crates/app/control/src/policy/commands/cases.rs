@@ -13,7 +13,7 @@ use cresset_policy::case::{ExpectedDecision, PolicyTestCase};
 use cresset_policy::check::check;
 use cresset_policy::explain::decisive_inputs;
 use cresset_policy::source::{self, SourceError};
-use cresset_policy::{Decision, Engine, PolicySourceText};
+use cresset_policy::{Engine, PolicySourceText};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -75,7 +75,20 @@ fn run_cases(
         for case in file_cases {
             let decision = engine.decide(&case.input);
             untested_rules.retain(|id| decision.rules.iter().all(|rule| rule.id != *id));
-            cases.push(build_case_result(engine, &file, &case, &decision));
+
+            let found = ExpectedDecision {
+                outcome: decision.outcome,
+                obligations: case.expected.obligations.is_some().then(|| decision.obligations.clone()),
+                rule: decision.rule().map(|rule| rule.id.clone()),
+            };
+            cases.push(PolicyCaseResult {
+                file: file.display().to_string(),
+                what: case.what.clone(),
+                passed: case.expected.is_met_by(&decision),
+                expected: case.expected.to_string(),
+                inputs: found.rule.as_ref().map(|rule| decisive_inputs(engine, &case.input, rule)).unwrap_or_default(),
+                found: found.to_string(),
+            });
         }
     }
 
@@ -89,23 +102,6 @@ fn run_cases(
 fn find_case_directory(policies: &Path) -> &Path {
     let parent = policies.parent().filter(|parent| !parent.as_os_str().is_empty());
     if policies.is_dir() { policies } else { parent.unwrap_or(Path::new(".")) }
-}
-
-fn build_case_result(engine: &Engine, file: &Path, case: &PolicyTestCase, decision: &Decision) -> PolicyCaseResult {
-    let rule = decision.rule().map(|rule| rule.id.clone());
-    let found = ExpectedDecision {
-        outcome: decision.outcome,
-        obligations: if case.expected.obligations.is_some() { Some(decision.obligations.clone()) } else { None },
-        rule,
-    };
-    PolicyCaseResult {
-        file: file.display().to_string(),
-        what: case.what.clone(),
-        passed: case.expected.is_met_by(decision),
-        expected: case.expected.to_string(),
-        inputs: found.rule.as_ref().map(|rule| decisive_inputs(engine, &case.input, rule)).unwrap_or_default(),
-        found: found.to_string(),
-    }
 }
 
 fn render_test_report(tested: &PolicyTestReport) -> String {

@@ -19,7 +19,7 @@ use self::arguments::{AdoptArguments, PolicyCommand, PolicyExplainArguments};
 use crate::documents::ValidatedFiles;
 use crate::explain::{self, ExplainQuery, ExplainResponse};
 use crate::impact::commands::ImpactArguments;
-use crate::impact::{self, ImpactRelease, ImpactResponse};
+use crate::impact::{self, ImpactResponse};
 use crate::policy::{self, AdoptPolicyRequest, BundleText, PolicyResponse, text};
 
 pub(crate) const EXAMPLES: &[&str] = &[
@@ -147,26 +147,19 @@ fn render_releases(answer: &ImpactResponse) -> String {
     let text = if releases.is_empty() {
         format!("{country} {domain} received nothing from this hub since {since}.\n")
     } else {
+        let mut table = Table::with_heading(0, &["object", "version", "released", "units"]);
+        for release in &releases {
+            let markings: Vec<String> = release.markings.iter().map(|(tlp, units)| format!("{units} {tlp}")).collect();
+            table.add_row([
+                &release.uuid,
+                &release.version.to_string(),
+                &format_utc_time(release.at),
+                &markings.join(", "),
+            ]);
+        }
+
         let what = format!("{} in {}", pluralise_count(objects, "object"), pluralise_count(releases.len(), "release"));
-        format!(
-            "{country} {domain} received {what} from this hub since {since}.\n\n{}",
-            render_release_table(&releases)
-        )
+        format!("{country} {domain} received {what} from this hub since {since}.\n\n{}", table.render())
     };
     text + &impact::commands::render_caveats(answer)
-}
-
-/// Renders a row for each release, with its number of units under each TLP.
-fn render_release_table(releases: &[&ImpactRelease]) -> String {
-    let mut table = Table::with_heading(0, &["object", "version", "released", "units"]);
-    for release in releases {
-        let markings: Vec<String> = release.markings.iter().map(|(tlp, units)| format!("{units} {tlp}")).collect();
-        table.add_row([
-            &release.uuid,
-            &release.version.to_string(),
-            &format_utc_time(release.at),
-            &markings.join(", "),
-        ]);
-    }
-    table.render()
 }
