@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cresset_hub::tables::Table;
 use cresset_api::reading::internal_principal;
 use cresset_api::routes::require_absolute_path;
 use cresset_federation::Partners;
@@ -15,6 +14,7 @@ use cresset_hub::lifecycle::{LifecycleService, audit_bundle};
 use cresset_hub::membership::Membership;
 use cresset_hub::policy::PolicyService;
 use cresset_hub::state::data_dir::DataDir;
+use cresset_hub::tables::Table;
 use cresset_hub::text::title_with_exercise_marker;
 use cresset_network::transport::Clock;
 use cresset_policy::{Client, ClientKind, ExportSurface};
@@ -26,7 +26,9 @@ use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_provenance::export::{BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection, UnfinishedBundle};
+use cresset_provenance::export::{
+    BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection, UnfinishedBundle,
+};
 use cresset_provenance::{Store, StoreError};
 use cresset_timestamp::DIRECTORY;
 use serde_json::json;
@@ -35,8 +37,6 @@ use super::confirmation::ConfirmationSnapshot;
 use super::hub_filter::HubRecordFilter;
 use super::readme::{self, BundleReadme};
 use super::types::{ExportRequest, ExportResponse, TitleSelection, WAIT_S_MAX};
-
-
 
 const STOPPED: &str =
     "the hub is not running, so the bundle is not signed, and lacks the latest receipts, titles and partners' rosters";

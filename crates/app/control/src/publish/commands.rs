@@ -13,7 +13,7 @@ use cresset_api::publish::PUBLISH;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table, files, inputs};
 use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::{HeldObject, HoldResponse, PublishResponse, PublishedObject, Reassessment};
+use cresset_hub::publish::response::{HeldObject, HoldResponse, PublishResponse, Reassessment};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_policy::PolicySourceText;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
