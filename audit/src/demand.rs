@@ -238,7 +238,7 @@ const TYPE_UNASSIGNED: u8 = 0xff;
 
 /// A verifier key as policy files write it (C2SP signed-note): `<name>+<key id>+<base64 of type, long id, key>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NamedKey {
+struct NamedKey {
     /// Key name: the origin of a log.
     pub(crate) name: String,
     pub(crate) key: VerifierPublicKey,

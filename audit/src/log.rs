@@ -349,7 +349,7 @@ fn read_log_manifest(bundle: &Bundle<'_>, listed: &BundledLog) -> Result<LogMani
 
 /// An error that stops the replay of a log.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub(crate) enum LogReplayError {
+enum LogReplayError {
     #[error(transparent)]
     Bundle(#[from] BundleReadError),
     #[error(transparent)]

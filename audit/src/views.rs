@@ -22,7 +22,7 @@ pub(crate) struct PermittedView {
     tlp: Tlp,
     pap: Pap,
     /// The widest set of hubs that may relay the encrypted view.
-    pub(crate) relay: RelayScope,
+    relay: RelayScope,
     pub(crate) hubs: BTreeSet<HubId>,
 }
 

@@ -360,7 +360,7 @@ fn transfer_labels(name: &str, direction: &str) -> Labels {
     vec![("name", name.to_owned()), ("direction", direction.to_owned())]
 }
 
-pub(crate) type Labels = Vec<(&'static str, String)>;
+type Labels = Vec<(&'static str, String)>;
 
 fn saturate_to_i64(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)

@@ -43,7 +43,7 @@ impl Node {
         Self::start_with_clock(config, backend, keys, system_clock(), monotonic_clock()).await
     }
 
-    pub(crate) async fn start_with_clock(
+    async fn start_with_clock(
         config: &Config,
         backend: StorageBackend,
         keys: Arc<dyn KeyStore>,

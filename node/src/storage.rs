@@ -19,7 +19,7 @@ pub(crate) const NATIONAL: &str = "national";
 pub(crate) const CONSOLE: &str = "console";
 
 /// The configured databases, whichever back end is selected. Does not connect.
-pub(crate) fn configure_postgres(config: &HubConfig) -> Result<Postgres, StorageError> {
+fn configure_postgres(config: &HubConfig) -> Result<Postgres, StorageError> {
     let settings = |database: &DatabaseConfig| {
         let DatabaseConfig { hosts, name, schema, user, password_file, ca_file } = database.clone();
         DatabaseSettings { hosts, name, schema, user, password_file, ca_file }

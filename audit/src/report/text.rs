@@ -186,7 +186,7 @@ impl Report {
         format!("{}{log}{index}: {}", finding.verdict, finding.what)
     }
 
-    pub(crate) fn log_name<'r>(&'r self, log: &'r str) -> &'r str {
+    fn log_name<'r>(&'r self, log: &'r str) -> &'r str {
         self.logs.iter().find(|known| known.log == log).map_or(log, |known| known.origin.as_str())
     }
 }

@@ -38,7 +38,7 @@ const HANDOVER: Duration = Duration::from_secs(5);
 /// Capacity of the event channel. Excess announcements are dropped: gossip is lossy, and replication repairs it.
 const EVENTS_WAITING_MAX: usize = 1_024;
 
-pub(crate) struct SwarmTask {
+struct SwarmTask {
     swarm: Swarm<Behaviour>,
     topic: gossipsub::IdentTopic,
     membership: MembershipReader,

@@ -239,7 +239,7 @@ impl Db {
 
     /// Writes rows so that they reach disk before any later synced commit. In RocksDB each call gets its own files: a file is only
     /// deleted with its last value, so a shared file would keep an erased envelope on disk.
-    pub(crate) fn write_to_separate_files<'v>(
+    fn write_to_separate_files<'v>(
         &self,
         cf: Cf,
         mut rows: impl Iterator<Item = (impl AsRef<[u8]>, &'v [u8])>,

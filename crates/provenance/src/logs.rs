@@ -334,7 +334,7 @@ impl Logs {
         self.look_up_log_numbers(|numbers| numbers.get(id).copied())?.ok_or(StoreError::UnknownLog { log: *id })
     }
 
-    pub(crate) fn log_ids(&self) -> Option<Vec<LogId>> {
+    fn log_ids(&self) -> Option<Vec<LogId>> {
         self.look_up_log_numbers(|numbers| Some(numbers.keys().copied().collect())).ok().flatten()
     }
 

@@ -50,7 +50,7 @@ pub(crate) struct RecoverArguments {
     pub(crate) new_token: bool,
     /// Where to write the encrypted copy of the new keys. Keep it with the recovery file.
     #[arg(long, value_name = "FILE", requires = "new_token")]
-    pub(crate) recovery_out: Option<PathBuf>,
+    recovery_out: Option<PathBuf>,
     /// A file from `cresset hub renew --recovery-out`; repeat for each renewal.
     #[arg(long, value_name = "FILE")]
     pub(crate) supplement: Vec<PathBuf>,

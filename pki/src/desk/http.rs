@@ -191,7 +191,7 @@ const PER_SOURCE_MAX: usize = 16;
 const LIFE: Duration = Duration::from_secs(120);
 
 /// Limits connections, so that idle clients cannot lock others out.
-pub(super) struct ConnectionLimitListener {
+struct ConnectionLimitListener {
     listener: TcpListener,
     connection_permits: Arc<Semaphore>,
     sources: ConnectionsPerAddress,

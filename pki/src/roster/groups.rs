@@ -312,7 +312,7 @@ enum GroupChangeContent {
 
 /// A group document formatted for display.
 #[derive(PartialEq, Serialize)]
-pub(super) struct GroupDescription {
+struct GroupDescription {
     pub(super) name: String,
     /// By country and domain, in ascending hub id.
     pub(super) members: Vec<String>,

@@ -26,8 +26,6 @@ use crate::operations::OperatorServices;
 use crate::signin::{self, OidcProvider, SignInState};
 use crate::{accounts, cases, inbox, navigation, objects, operate, release, server, situation, values, writing};
 
-
-
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The services that the console's pages use.

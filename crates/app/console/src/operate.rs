@@ -12,12 +12,16 @@ use cresset_hub::history::{HistoryProgress, OutgoingHistory};
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, look_up_country_name};
-use cresset_ui::{CountryShade, EuropeMap, FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer, build_download_response, render, render_with_status};
+use cresset_ui::{
+    CountryShade, EuropeMap, FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer,
+    build_download_response, render, render_with_status,
+};
 
 use crate::navigation;
-use crate::operations::{AccessEntry, HealthCheck, HealthLevel, Leaf, MemberHubRow, Operations, OperatorServices, PolicyInForce, TlpReleasePreview, suggest_connection_remedy};
-
-
+use crate::operations::{
+    AccessEntry, HealthCheck, HealthLevel, Leaf, MemberHubRow, Operations, OperatorServices, PolicyInForce,
+    TlpReleasePreview, suggest_connection_remedy,
+};
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()

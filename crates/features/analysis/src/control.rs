@@ -2,7 +2,7 @@
 
 use axum::Router;
 use cresset_api::reading::{AccountScopedRequest, read_as_account};
-use cresset_api::{Operation, Routes};
+use cresset_api::{ApiError, Operation, Routes};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::OutputTarget;
 use cresset_hub::error::ServiceError;
@@ -64,18 +64,8 @@ pub(crate) const REPORT_SIGHTINGS: Operation<SightingRequest, SightingResponse> 
 
 pub(crate) fn routes(context: GatewayContext) -> Router {
     Routes::new(context)
-        .awaiting(SEARCH_OBJECTS, async |context, _, scoped| {
-            let output = select_output_target(scoped.request.export);
-            read_as_account(context, scoped, output, |context, reader, request| Ok(search(context, reader, &request)?))
-                .await
-        })
-        .awaiting(LOOK_UP_VALUES, async |context, _, scoped| {
-            let output = select_output_target(scoped.request.export);
-            read_as_account(context, scoped, output, |context, reader, request| {
-                Ok(look_up_values(context, reader, &request)?)
-            })
-            .await
-        })
+        .awaiting(SEARCH_OBJECTS, |context, _, scoped| search_objects(context, scoped))
+        .awaiting(LOOK_UP_VALUES, |context, _, scoped| look_up(context, scoped))
         .awaiting(RELATED, |context, _, scoped| {
             read_as_account(context, scoped, OutputTarget::INTERACTIVE, |context, reader, request| {
                 let hint = "`cresset list` shows the objects; TLP:RED opens only in the console";
@@ -103,6 +93,23 @@ pub(crate) fn routes(context: GatewayContext) -> Router {
         .finish()
 }
 
+async fn search_objects(
+    context: GatewayContext,
+    scoped: AccountScopedRequest<SearchRequest>,
+) -> Result<SearchPage, ApiError> {
+    let output = select_output_target(scoped.request.export);
+    read_as_account(context, scoped, output, |context, reader, request| Ok(search(context, reader, &request)?)).await
+}
+
+async fn look_up(
+    context: GatewayContext,
+    scoped: AccountScopedRequest<LookupRequest>,
+) -> Result<LookupTable, ApiError> {
+    let output = select_output_target(scoped.request.export);
+    read_as_account(context, scoped, output, |context, reader, request| Ok(look_up_values(context, reader, &request)?))
+        .await
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -111,7 +118,7 @@ mod tests {
     use cresset_hub::access::DefaultPap;
     use cresset_hub::publish::request::PublishQuery;
     use cresset_hub::startup::fixture::TestHub;
-    use serde_json::json;
+    use serde_json::{from_value, json};
 
     use super::*;
 
@@ -128,13 +135,13 @@ mod tests {
             let query = PublishQuery { to: Some("LU".into()), hold_s: Some(0), ..PublishQuery::default() };
             context.publisher.publish(Some(1_001), event.to_string().into_bytes(), query).await.unwrap();
         }
-        let body = |request: serde_json::Value| Body::from(request.to_string());
-        let page =
-            handle_search(State(context.clone()), body(json!({ "request": { "text": "heron" } }))).await.unwrap().0;
+        let heron = from_value(json!({ "request": { "text": "heron" } })).unwrap();
+        let page = search_objects(context.clone(), heron).await.unwrap();
         assert_eq!(Vec::from_iter(page.hits.iter().map(|hit| hit.object.tlp.label())), ["TLP:AMBER"]);
-        let list = body(json!({ "request": { "text": "host1.example\nhost2.example" } }));
-        let table = handle_lookup(State(context.clone()), list).await.unwrap().0;
+        let list = from_value(json!({ "request": { "text": "host1.example\nhost2.example" } })).unwrap();
+        let table = look_up(context.clone(), list).await.unwrap();
         assert_eq!(Vec::from_iter(table.values.iter().map(|row| row.objects)), [1, 0]);
-        assert!(handle_search(State(context), body(json!({ "account": "nobody", "request": {} }))).await.is_err());
+        let stranger = from_value(json!({ "account": "nobody", "request": {} })).unwrap();
+        assert!(search_objects(context, stranger).await.is_err());
     }
 }

@@ -82,7 +82,7 @@ pub(crate) struct FileEntry {
     pub(crate) id: ObjectUuid,
     pub(crate) stage: FileStage,
     /// Length of the complete file.
-    pub(crate) reserved_bytes: u64,
+    reserved_bytes: u64,
     /// Plaintext bytes stored so far. The `Arc`'s identity distinguishes this file from a later one with the same name.
     stored: Arc<AtomicU64>,
     last_used: SystemTime,

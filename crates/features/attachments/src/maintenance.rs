@@ -23,8 +23,6 @@ use crate::file::{self, ContentFile};
 use crate::status::ContentDamage;
 use crate::upload::UploadService;
 
-
-
 /// Interval between checks for expired uploads and free space.
 const PERIOD: Duration = Duration::from_secs(60);
 /// Number of periods between comparisons of all files with their manifests.

@@ -12,10 +12,10 @@ use cresset_hub::access::{AccessService, ObjectHandle, OutputTarget, Principal, 
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::{PlannedPublish, Publisher, plan_already_marked_object};
+use cresset_hub::tables::{Table, TableRows};
 use cresset_interop::Format;
 use cresset_interop::matching::{MATCH_MEDIA_TYPE, MatchBody, MatchFormat, MatchMessage};
 use cresset_policy::Addressing;
-use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;
 use parking_lot::Mutex;
@@ -26,8 +26,6 @@ use uuid::Uuid;
 
 use crate::records::MatchRecordStore;
 use crate::secrets::MatchSecretStore;
-
-
 
 /// The roster role of the hubs that take part.
 pub const ROLE: &str = "matching";

@@ -410,7 +410,7 @@ const IN_OBJECT: [&str; 2] = ["Attribute", "ObjectReference"];
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventOutline(Vec<u8>);
 
-pub(crate) struct OutlineElement {
+struct OutlineElement {
     pub(crate) uuid: ObjectUuid,
     pub(crate) list: &'static str,
     is_inner: bool,

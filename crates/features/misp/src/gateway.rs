@@ -13,8 +13,8 @@ use cresset_hub::access::Follower;
 use cresset_hub::error::ServiceError;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::subject::{GatewayData, SubjectDataRecipient, SubjectItemVisitor, SubjectValueMatcher};
-use cresset_misp_events::Taxonomy;
 use cresset_hub::tables::Table;
+use cresset_misp_events::Taxonomy;
 use cresset_protocol::ids::ObjectUuid;
 use thiserror::Error;
 use tokio::sync::Semaphore;
@@ -27,8 +27,6 @@ use crate::copies::{self, ServerCopy};
 use crate::erasure;
 use crate::local_tags::{LocalTags, LocalTagsError};
 use crate::reader::MispEventService;
-
-
 
 /// Maximum events imported concurrently by the API and all connectors. Each is held entirely in memory.
 pub const UPLOADS_MAX: usize = 2;

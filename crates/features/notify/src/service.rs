@@ -114,7 +114,7 @@ impl Notifier {
         Ok(ChannelStatus { target: TargetStatus { error, ..status.target }, ..status })
     }
 
-    pub(crate) fn find_slot(&self, name: &str) -> Result<&Arc<ChannelSlot>, ServiceError> {
+    fn find_slot(&self, name: &str) -> Result<&Arc<ChannelSlot>, ServiceError> {
         self.channels.iter().find(|slot| slot.configured.name == name).ok_or_else(|| {
             ServiceError::not_found_with_message(format!("no [[notify]] entry is named `{name}`"))
                 .with_hint("`cresset connector notify status` lists them")

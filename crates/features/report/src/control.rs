@@ -14,8 +14,6 @@ use crate::request::{REQUEST_BYTES_MAX, ReportRequest};
 use crate::selection::{ActivitySelection, ReportObjectPage};
 use crate::service::{Author, COUNT_WAIT, ReportService};
 
-
-
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ControlReportRequest {

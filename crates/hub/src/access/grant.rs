@@ -327,7 +327,7 @@ pub(super) struct VictimIndex {
 }
 
 /// The result of filtering an object's victims by one principal's assets.
-pub(super) struct VictimFilter {
+struct VictimFilter {
     index: Arc<VictimIndex>,
     exposures: Vec<UnitVisibility>,
     /// Equal for principals who see the same victims (usually none), so that they can share memoised values.

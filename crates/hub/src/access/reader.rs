@@ -295,7 +295,7 @@ pub(super) enum ReadExtent {
 }
 
 /// Shared by a reader and its copies. Hands its reads to the activity record when the last of them is dropped.
-pub(super) struct ReadRecorder {
+struct ReadRecorder {
     activity: Arc<ActivityLog>,
     catalog: Arc<Catalog>,
     requester: Option<Arc<Requester>>,

@@ -196,7 +196,7 @@ pub(crate) struct ObjectIdentity<'a> {
     pub(crate) format: &'a str,
 }
 
-pub(super) struct TermCollector<'a> {
+struct TermCollector<'a> {
     hasher: IndexHasher<'a>,
     schema: &'a dyn Schema,
     entry: CatalogEntry,

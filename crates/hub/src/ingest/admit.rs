@@ -343,7 +343,7 @@ fn encode_receipt(
 const CLASSES_MAX: usize = 1 << 12;
 
 /// What becomes of a view. The text explains the reason to this hub's operators.
-pub(super) enum AdmissionDecision {
+enum AdmissionDecision {
     Admit,
     Hold(NotAcceptedReason, String),
     Refuse(NotAcceptedReason, String),

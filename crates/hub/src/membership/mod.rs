@@ -261,11 +261,7 @@ impl Membership {
     }
 
     /// Checks that more than half of the newest version's active hubs have confirmed it.
-    pub(crate) fn check_majority_confirms_roster(
-        &self,
-        named_by: &[HubId],
-        now: UnixSeconds,
-    ) -> Result<(), ChainError> {
+    fn check_majority_confirms_roster(&self, named_by: &[HubId], now: UnixSeconds) -> Result<(), ChainError> {
         let chain = &self.state.lock().chain;
         let newest = chain.current().digest();
         let named: Vec<_> = named_by.iter().map(|hub| (*hub, newest)).collect();

@@ -17,7 +17,6 @@ use cresset_protocol::log::leaf::LeafKind;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::tables::Table;
 use crate::catalog::{Cursor, Follower};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
@@ -25,6 +24,7 @@ use crate::lifecycle::{LifecycleService, rebuild};
 use crate::membership::MembershipSnapshot;
 use crate::publish::revise::resend;
 use crate::publish::{PublishError, Publisher};
+use crate::tables::Table;
 use queue::OwedUpdate;
 
 /// Objects per step. Their leaves take a small part of the log writer's queue, so that live publishes still fit.

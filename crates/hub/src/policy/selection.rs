@@ -115,7 +115,7 @@ pub(super) fn load_last_policy_change(store: &Store, log: &LogId) -> Result<Opti
 }
 
 /// The usable part of the last policy, for a hub that cannot release.
-pub(super) fn build_fallback_engine(store: &Store, log: &LogId) -> Result<(Engine, Option<PolicyDigest>), EngineError> {
+fn build_fallback_engine(store: &Store, log: &LogId) -> Result<(Engine, Option<PolicyDigest>), EngineError> {
     let changes = history::load_logged_and_queued_changes(store, log).unwrap_or_default();
     let digests = changes.last().map(|change| change.bundles.as_slice()).unwrap_or_default();
     let load = |digest: &PolicyDigest| load_stored_bundle(store, digest).ok().flatten();

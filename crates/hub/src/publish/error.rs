@@ -339,7 +339,7 @@ pub enum InputErrorKind {
 impl InputError {
     /// Tells the operator why a derived object, such as a report, cannot be published with one of its inputs (the
     /// objects that it was made from), and hints at what to do.
-    pub(super) fn to_problem(&self) -> Problem {
+    fn to_problem(&self) -> Problem {
         let input = match self.input {
             Some(uuid) => format!("input `{}`", uuid.hyphenated()),
             None => "one of its inputs".to_owned(),

@@ -372,7 +372,7 @@ pub struct SubmittedPublish {
     pub views: Vec<PublishedViewLeaf>,
     /// Position of the RELEASE leaf in the append.
     pub release: usize,
-    pub(crate) leaf_hashes: Vec<String>,
+    leaf_hashes: Vec<String>,
     /// The writer's response.
     pub answer: AppendResponse,
 }

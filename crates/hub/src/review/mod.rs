@@ -30,7 +30,7 @@ pub(crate) use own::{ResolvedCases, find_open_case_number, is_reviewed};
 pub use remembered::RememberedAnswers;
 pub use report::{HeldByRule, SourceBacklog, summarise_by_source};
 
-pub(crate) const CASES_MAX: usize = 10_000;
+const CASES_MAX: usize = 10_000;
 /// The most cases from one log, so that no hub can fill another's queue.
 pub const CASES_PER_LOG_MAX: usize = 500;
 const CASE_BYTES_MAX: usize = 16 << 20;

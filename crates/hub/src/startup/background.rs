@@ -24,8 +24,6 @@ use crate::supervisor::Supervisor;
 use crate::sync::{contacts, deliver, gate, patches, time_check, waiting_versions, withdrawals};
 use crate::{cleanup, policy, quarantine, sightings, withdrawal};
 
-
-
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
 const EXPIRED_PER_ROUND: usize = 4_096;
 

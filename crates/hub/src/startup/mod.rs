@@ -45,11 +45,10 @@ use crate::sync::heartbeat::HeartbeatWriter;
 use crate::sync::replicate::ReplicationTask;
 use crate::sync::serve::StoreServer;
 use crate::sync::{announce, withdrawals};
-use crate::{ingest, policy};
 use crate::tables::Table;
+use crate::{ingest, policy};
 use credentials::HubCredentials;
 use wiring::TaskChannels;
-
 
 pub use error::StartError;
 pub use services::{HubDependencies, HubServices};

@@ -59,7 +59,7 @@ impl DataDir {
     }
 
     /// The stored chain, or `None` if the hub has none yet.
-    pub(crate) fn find_roster_chain(&self, now: UnixSeconds) -> Result<Option<RosterChain>, DataDirError> {
+    fn find_roster_chain(&self, now: UnixSeconds) -> Result<Option<RosterChain>, DataDirError> {
         match self.load_roster_chain(now, &Verifier) {
             Err(DataDirError::Missing { .. }) => Ok(None),
             chain => chain.map(Some),

@@ -596,6 +596,15 @@ async fn datasets_are_erased_reported_or_named_as_they_declare() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_name_in_the_ground_of_a_legal_hold_is_reported() {
+    let hub = TestHub::start(|_| ()).await;
+    let uuid = publish(&hub.services, "misp", &event(1, "tlp:green", "nothing")).await;
+    block_in_place(|| hub.services.withdrawals.place_hold(uuid, &format!("the case of {NAME} at the court"))).unwrap();
+
+    assert_eq!(find(&hub.services, NAME).kept, ["legal holds: place the hold again with another ground"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn erasing_a_declared_site_keeps_the_other_sites() {
     const SITE: &str = "jane-doe.example";
     let hub = TestHub::start(|_| ()).await;

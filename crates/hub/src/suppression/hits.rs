@@ -21,7 +21,7 @@ pub(super) struct DigestMatch {
 
 impl DigestMatch {
     /// Whether it is a value, such as a domain, that other sources find by themselves.
-    pub(super) fn is_technical_value(&self) -> bool {
+    fn is_technical_value(&self) -> bool {
         matches!(self.source, Some((_, Fingerprint::Value { is_personal: false, .. })))
     }
 

@@ -38,7 +38,7 @@ const REFILL_BELOW: usize = 1_024;
 /// With a longer queue, read the inbox only every so many ticks.
 const TICKS_WHILE_BUSY: u32 = 5;
 
-pub(super) struct EnvelopeFetcher {
+struct EnvelopeFetcher {
     sync: Arc<Replicator>,
     queue: EnvelopeQueue,
     answers: mpsc::Sender<EnvelopeFetchResponse>,

@@ -250,7 +250,7 @@ async fn fetch_into_memory(sync: &Replicator, log: &LogId, header: &EnvelopeHead
 }
 
 /// A body of known length. `fetch` gets an offset and a length, and returns those bytes.
-pub(super) struct RemoteBody<F> {
+struct RemoteBody<F> {
     fetch: F,
     len: u64,
     position: u64,

@@ -6,9 +6,7 @@ use cresset_provenance::catalog::EXTRACT_CURSORS;
 use cresset_provenance::restored::OWN_LOG_LOST;
 
 use self::Location::{Elsewhere, Feature, Hub, Local, Queue};
-use self::PersonalData::{
-    Absent, ErasedByFeature, NotSearched, OnlyIds, PartOf, RowsDeleted, RowsReported, Unreported,
-};
+use self::PersonalData::{Absent, ErasedByFeature, NotSearched, OnlyIds, PartOf, RowsDeleted, RowsReported};
 use self::Restore::{Expendable, Journaled, Lost, Rebuilt, Redone, RolledBack};
 
 /// Where a table is, and how the hub treats it.
@@ -52,8 +50,7 @@ pub enum PersonalData {
     RowsReported(&'static str),
     /// It is not searched. Every search says so, with this advice.
     NotSearched(&'static str),
-    /// It is not searched, and no search says so. The text says what could name a person.
-    Unreported(&'static str),
+
     /// The other table's declaration covers it.
     PartOf(Table),
 }
@@ -253,12 +250,13 @@ tables! {
     /// Leaves of the own log whose envelopes have yet to be checked.
     LostEnvelopes: Hub("own-log/envelopes"), OnlyIds, Redone;
     /// The log only names them, and no other hub has them.
-    NationalPolicies: Hub("policy/national/"), Unreported("rules that the operator wrote"), Journaled;
+    NationalPolicies as "national policies":
+        Hub("policy/national/"), RowsReported("auditors need every version to replay its decisions"), Journaled;
     OpeningBackups: Hub("own-log/backed-up/"), OnlyIds, Redone;
     /// Numbers are reused, because the journal keeps an entry for each deleted row.
     Openings:
         Hub("private/own-log/openings/"),
-        Unreported("openings of direct views; each is removed with its leaf's opening"),
+        Absent("holds only copies of the log's private records"),
         Journaled;
     PolicyHistories: Hub("policy/history/"), OnlyIds, Rebuilt("the logs");
     QuarantineAnnounced: Hub("quarantine/announced"), OnlyIds, Redone;
@@ -270,8 +268,7 @@ tables! {
     ReplacedKeys: Hub("renewal/followed/"), OnlyIds, Redone;
     Secrets: Hub("private/file/"), Absent("holds only keys"), Rebuilt("their files, except on PostgreSQL");
     /// By ascending numbers.
-    SlotEvents:
-        Hub("slot-events/"), Unreported("what the auditors are told"), Lost("an event that was not logged yet");
+    SlotEvents: Hub("slot-events/"), OnlyIds, Lost("an event that was not logged yet");
     Timestamps: Hub("timestamps/"), OnlyIds, Lost("checkpoints keep only their earlier and later stamps");
 
     // The catalog, and what is received.
@@ -306,7 +303,8 @@ tables! {
     /// Flags of the last edition's file. The row also marks the object as a feed.
     Feeds: Hub("intake/feed/"), OnlyIds, Rebuilt("the logs");
     /// They name the members of groups.
-    HistoryJobs: Hub("private/history/job/"), Unreported("the approver's name"), Redone;
+    HistoryJobs as "history for new members":
+        Hub("private/history/job/"), RowsReported("the value names who approved it"), Redone;
     /// This hub sends these by itself.
     MissedUpdates: Hub("missed/"), OnlyIds, Rebuilt("the change feed");
     /// Only an operator may send these.
@@ -371,9 +369,11 @@ tables! {
     DirectBindings: Hub("withdrawal/binding/"), OnlyIds, Rebuilt("the change feed");
     DirectViewPosition: Hub("withdrawal/direct-feed"), OnlyIds, Redone;
     DirectViewsExpected: Hub("withdrawal/expected/"), OnlyIds, Redone;
-    LegalHolds: Hub("private/legal-hold/"), Unreported("the operator's ground"), Journaled;
+    LegalHolds as "legal holds":
+        Hub("private/legal-hold/"), RowsReported("place the hold again with another ground"), Journaled;
     /// The last logged ground of each copy under a legal hold.
-    LoggedGrounds: Hub("private/withdrawal/kept/"), Unreported("the operator's ground"), Redone;
+    LoggedGrounds as "grounds for keeping withdrawn copies":
+        Hub("private/withdrawal/kept/"), RowsReported("the owner of the object was told that ground"), Redone;
     /// Cases with data still to be destroyed.
     OpenCases: Hub("withdrawal/open/"), OnlyIds, Rebuilt("the logs");
     PendingReceipts: Hub("withdrawal/pending/"), OnlyIds, Rebuilt("the logs");
@@ -382,9 +382,10 @@ tables! {
     UnconfirmedWithdrawals: Hub("withdrawal/unconfirmed/"), OnlyIds, Lost("which withdrawals waited for an operator");
     WithdrawalCases: Hub("withdrawal/case/"), OnlyIds, Rebuilt("the logs");
     WithdrawalPositions: Hub("withdrawal/followed/"), OnlyIds, Redone;
-    WithdrawalRecords:
-        Hub("private/withdrawal/recall/"), Unreported("the reason, and who gave it"), Rebuilt("the logs");
-    WithdrawalRequests: Hub("private/withdrawal/order/"), Unreported("the reason, and who gave it"), Journaled;
+    WithdrawalRecords as "withdrawals":
+        Hub("private/withdrawal/recall/"), RowsReported("auditors rely on the reason"), Rebuilt("the logs");
+    WithdrawalRequests as "orders to withdraw":
+        Hub("private/withdrawal/order/"), RowsReported("auditors rely on the reason"), Journaled;
 
     // Markers of the one-time repairs.
     /// Its time tells what earlier releases stored.

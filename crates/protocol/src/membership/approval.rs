@@ -171,7 +171,7 @@ impl CheckedEnrolment {
 
 pub(super) struct QuorumApproval {
     /// Roles, ascending.
-    pub(super) approved_by: Vec<String>,
+    approved_by: Vec<String>,
     /// The earliest re-vetting date requested by any of the officers.
     pub(super) vet_again: UnixSeconds,
 }

@@ -97,7 +97,7 @@ impl RosterChain {
     }
 
     /// Verifies a roster against its predecessors, without adding it.
-    pub(super) fn verify_candidate(
+    fn verify_candidate(
         &self,
         signed: &SignedRoster,
         now: UnixSeconds,

@@ -235,7 +235,7 @@ pub enum SigningFault {
 
 /// Shared by the writer's thread and its handle.
 #[derive(Default)]
-pub(crate) struct SigningHealth(Mutex<UnsignedCheckpoint>);
+struct SigningHealth(Mutex<UnsignedCheckpoint>);
 
 /// What has happened since the last checkpoint was signed and stored.
 #[derive(Default)]
@@ -268,7 +268,7 @@ impl SigningHealth {
     }
 }
 
-pub(crate) enum WriterMessage {
+enum WriterMessage {
     Append { appends: Vec<(Vec<PreparedLeaf>, AppendCallback)>, lane: Lane },
     FlushSoon,
     PeerHead { hub: HubId, view: PeerHeadReport },
@@ -282,7 +282,7 @@ pub(crate) enum WriterMessage {
 }
 
 /// One of the two signatures of a signing job.
-pub(crate) struct SignatureHalf {
+struct SignatureHalf {
     job: u64,
     result: SignatureResult,
     took: Duration,

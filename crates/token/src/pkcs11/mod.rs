@@ -355,9 +355,9 @@ impl KeyStore for Pkcs11KeyStore {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct TokenCapabilities {
+struct TokenCapabilities {
     /// New ML-DSA keys are generated on the token.
-    pub(crate) ml_dsa: bool,
+    ml_dsa: bool,
     /// The token has AES-CBC but no AES-GCM.
     needs_derived_keys: bool,
 }

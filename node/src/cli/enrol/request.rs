@@ -47,7 +47,7 @@ pub(crate) struct EnrolRequestArguments {
     pub(crate) country: String,
     /// Country whose law applies to relaying [default: --country].
     #[arg(long, value_name = "COUNTRY")]
-    pub(crate) jurisdiction: Option<String>,
+    jurisdiction: Option<String>,
     /// DNS name of the hub.
     #[arg(long)]
     pub(crate) domain: String,

@@ -38,15 +38,16 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::{Formats, short_name};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::{FormFields, Page, PageError, PageResult, PageTabs, StatusTone, Tab, ViewRequest, Viewer, build_download_response, parse_object_id, redirect_to, render};
+use cresset_ui::{
+    FormFields, Page, PageError, PageResult, PageTabs, StatusTone, Tab, ViewRequest, Viewer, build_download_response,
+    parse_object_id, redirect_to, render,
+};
 
 use self::content::{ObjectPageKind, ObjectRequest, PagedObjectContent};
 use self::outline::TopicNameList;
 use self::sightings::ObjectSightingCounts;
 use self::units::{CLOSED, TitledObject, format_origin};
 use crate::cases::{NotesCard, find_dedicated_page_path};
-
-
 
 pub(crate) fn routes(context: &GatewayContext) -> Router {
     Router::new()

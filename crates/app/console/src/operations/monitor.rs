@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_control::contacts::{ContactService, ContactEntry};
+use cresset_control::contacts::{ContactEntry, ContactService};
 use cresset_control::disk::types::DiskState;
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, StoreMaintenance};
 use cresset_control::status::StatusService;
@@ -19,7 +19,6 @@ use cresset_hub::sync::evidence::MirroredLogStatus;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_ui::text::capitalise_first_letter;
-
 
 /// Reports locally known status, without network requests.
 pub(crate) struct NodeMonitor {

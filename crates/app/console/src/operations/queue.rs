@@ -10,7 +10,7 @@ use cresset_control::publish::CancelPublishRequest;
 use cresset_control::publish::holds::HeldPublishService;
 use cresset_control::review::cases::format_unit_value;
 use cresset_control::review::{ReviewDecisionRequest, ReviewService};
-use cresset_gateway::work::{CLOSED_TITLE, derive_version, WorkItem, WorkKind, WorkSource};
+use cresset_gateway::work::{CLOSED_TITLE, WorkItem, WorkKind, WorkSource, derive_version};
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::hold::{self, HeldPublish};
@@ -26,13 +26,12 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::queues::QueueNumber;
 use cresset_ui::text::capitalise_first_letter;
 
-use super::documents::{PendingDocumentReader, UnpublishedObject, find_user_name, has_unclear_label, identify_caller, not_found_error, PendingObjectSummary};
+use super::documents::{
+    PendingDocumentReader, PendingObjectSummary, UnpublishedObject, find_user_name, has_unclear_label, identify_caller,
+    not_found_error,
+};
 use super::pending::PendingPlan;
 use super::release::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision, ReleaseOptions};
-
-
-
-
 
 /// The hub's decision queues. A releasable document is visible only to people who may see all of it.
 pub(crate) struct DecisionQueues {

@@ -17,9 +17,11 @@ use axum_server::tls::TlsInfo;
 use cresset_control::console::{LinkRequest, SignInLink};
 use cresset_gateway::accounts::{ACCOUNTS_WAIT, Account, AccountIndex};
 use cresset_hub::error::ServiceError;
-use cresset_ui::{ConsoleSite, FormFields, PageError, PageResult, Role, SecretPurpose, SessionSecret, SignIn, render, render_with_status};
+use cresset_ui::{
+    ConsoleSite, FormFields, PageError, PageResult, Role, SecretPurpose, SessionSecret, SignIn, render,
+    render_with_status,
+};
 use data_encoding::BASE64URL_NOPAD;
-
 
 pub(crate) use oidc::OidcProvider;
 

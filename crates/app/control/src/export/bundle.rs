@@ -413,7 +413,7 @@ const BYTES_MAX: usize = 256 << 20;
 
 /// Titles are unverifiable, so the manifest omits their file.
 #[derive(Default)]
-pub(super) struct TitlesFile {
+struct TitlesFile {
     pub(super) text: String,
     pub(super) count: u64,
     /// Whether titles were left out because the file is full.

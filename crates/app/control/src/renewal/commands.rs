@@ -36,7 +36,7 @@ pub enum CrlCommand {
 pub struct RenewArguments {
     /// Keep all keys and request only a new certificate.
     #[arg(long, conflicts_with_all = ["at_once", "keys", "recovery_key_out"], requires = "out")]
-    pub(crate) certificate_only: bool,
+    certificate_only: bool,
     /// Which keys to change.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [KeyKind::Log, KeyKind::Encryption])]
     pub(crate) keys: Vec<KeyKind>,
@@ -52,10 +52,10 @@ pub struct RenewArguments {
     pub(crate) discard_waiting_keys: bool,
     /// Where to write the encrypted copy of the new keys. Keep it with the recovery file.
     #[arg(long, value_name = "FILE")]
-    pub(crate) recovery_out: Option<PathBuf>,
+    recovery_out: Option<PathBuf>,
     /// Replace the recovery key, and write the new recovery file here. Keep that file offline.
     #[arg(long, value_name = "FILE", required_if_eq("keys", "recovery"))]
-    pub(crate) recovery_key_out: Option<PathBuf>,
+    recovery_key_out: Option<PathBuf>,
     /// Write the request to a file. Without this, the hubs carry it to the officers.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,

@@ -18,8 +18,6 @@ use crate::logs::{LogReport, check_log};
 use crate::lookup::{RED_NOT_SEARCHED, ReportGroup, group_by_report};
 use crate::sightings::{SightingRequest, SightingResponse};
 
-
-
 /// The text shows this many reports in each section, and values of each report. JSON has all.
 const GROUPS_SHOWN: usize = 50;
 const VALUES_SHOWN: usize = 20;

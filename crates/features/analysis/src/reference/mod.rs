@@ -23,7 +23,9 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::http::HeaderMap;
-use cresset_gateway::connector::{Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, Downloader, StepProgress, StepTrigger};
+use cresset_gateway::connector::{
+    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, Downloader, StepProgress, StepTrigger,
+};
 use cresset_gateway::{ConnectorDirection, GatewayContext, HubFeature, HubInfo, TargetStatus, outbound_section};
 use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::SECONDS_PER_DAY;
@@ -33,16 +35,17 @@ use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
-use crate::source_section::{FileStamp, SourceLocation, check_sections, deserialize_optional_duration, polling_interval, read_file_stamp, unreadable_file_error};
-
-
+use crate::source_section::{
+    FileStamp, SourceLocation, check_sections, deserialize_optional_duration, polling_interval, read_file_stamp,
+    unreadable_file_error,
+};
 
 pub use self::catalogue::{NAMED_KINDS, ReferenceCatalogue};
+pub(crate) use self::correlation::ReportSubjects;
 pub use self::entity::{AliasDecision, Entity, EntityAlias, Tactic, format_topic};
 pub use self::parse::FILE_BYTES_MAX;
 pub use self::source::{AliasAction, AliasRequest, ReferenceImportResponse, ReferenceSourceStatus, ReferenceStatus};
 pub use self::store::ReferenceStore;
-pub(crate) use self::correlation::ReportSubjects;
 
 /// The control routes, and a connector for each configured file or URL.
 pub struct ReferenceGateway {

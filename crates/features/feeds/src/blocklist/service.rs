@@ -206,7 +206,7 @@ const IDLE_S_MAX: u64 = 26 * 3_600;
 
 /// A set of rights: everything about a request that policy decides on. Policy never learns the organisation.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) struct ViewCacheKey {
+struct ViewCacheKey {
     client: Client,
     has_assets: bool,
     surface: ExportSurface,
@@ -220,15 +220,15 @@ impl ViewCacheKey {
 }
 
 #[derive(Default)]
-pub(super) struct SharedView {
+struct SharedView {
     /// Requests queue here before they take a read permit, so that all pollers of a cold view occupy only one.
-    pub(super) queue: Arc<tokio::sync::Mutex<()>>,
+    queue: Arc<tokio::sync::Mutex<()>>,
     pub(super) view: Mutex<BlockListView>,
 }
 
 /// The cache key of a list. Kinds of client never share a list: a fast response would tell one that the other sees the same data.
 #[derive(PartialEq, Eq, Hash)]
-pub(super) struct ListKey {
+struct ListKey {
     pub(super) client: Client,
     view_digest: u64,
     pub(super) filter: BlockListFilter,

@@ -3,7 +3,6 @@
 use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
 
-use cresset_misp_events::{Editable, ElementEdit, IndexSelection};
 use axum::Json;
 use axum::extract::{OriginalUri, State};
 use cresset_gateway::Caller;
@@ -12,6 +11,7 @@ use cresset_interop::benign::Guard;
 use cresset_interop::misp::freetext::{Indicator, indicators};
 use cresset_interop::misp::served::{Element, ElementKind, EventName, Fields, ServedEvent, is_true};
 use cresset_interop::signs;
+use cresset_misp_events::{Editable, ElementEdit, IndexSelection};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Pap, Tlp};
 use serde_json::{Value, json};
@@ -25,8 +25,6 @@ use super::state::ResponseItems;
 use super::upload::Upload;
 use super::{Api, JsonResult, schemas};
 use crate::reader::{EventReader, EventView, ListingScope};
-
-
 
 const ATTRIBUTE: ElementKind = ElementKind::Attribute;
 const INDICATORS_MAX: usize = 50_000;

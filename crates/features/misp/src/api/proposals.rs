@@ -5,11 +5,13 @@ use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use cresset_misp_events::{Editable, Annotated, Annotation, AnnotationTarget, Annotator, ElementAddition, ElementEdit, NewAnnotation, Page};
 use axum::Json;
 use axum::extract::{OriginalUri, RawPathParams, State};
 use cresset_gateway::Caller;
 use cresset_interop::misp::served::{ElementKind, EventName, Fields, ServedEvent, is_true};
+use cresset_misp_events::{
+    Annotated, Annotation, AnnotationTarget, Annotator, Editable, ElementAddition, ElementEdit, NewAnnotation, Page,
+};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 
@@ -22,8 +24,6 @@ use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::ids::{account_organisation, parse_json_uuid};
 use crate::reader::{EventReader, EventView, ListingScope};
-
-
 
 /// Lists the proposals on all visible events, or on one event whose UUID or number is appended to the path.
 #[utoipa::path(get, path = "/shadow_attributes/index", tag = "Proposals", responses((status = 200, description = "The proposals, each wrapped in `ShadowAttribute`.", body = [Value])))]

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use cresset_misp_events::{Editable, ElementEdit, IndexSelection, TagCriteria};
 use axum::Json;
 use axum::extract::{FromRequest, FromRequestParts, OriginalUri, Path, Request, State};
 use cresset_gateway::Caller;
 use cresset_gateway::body::read_body;
 use cresset_interop::misp::served::{Element, ElementKind, EventName, Fields, is_true, number_of_name};
+use cresset_misp_events::{Editable, ElementEdit, IndexSelection, TagCriteria};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
@@ -23,8 +23,6 @@ use super::saving::{build_success_response, spawn_and_delay_not_found};
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::local_tags::LocalTagsError;
 use crate::reader::{EventReader, ListingScope};
-
-
 
 #[derive(Clone, Copy, Debug, Default)]
 struct TagUsage {

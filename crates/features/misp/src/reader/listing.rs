@@ -8,9 +8,11 @@ use std::ops::ControlFlow;
 use std::sync::LazyLock;
 use std::thread::{Builder, Scope, ScopedJoinHandle, available_parallelism, scope};
 
-use cresset_misp_events::{Annotated, AnnotationTarget, IndexEntry, IndexFeature, IndexSelection, ResultOrder, SortKey};
 use cresset_hub::access::{ObjectHandle, Query, READERS_MAX};
 use cresset_interop::misp::served::{Element, ElementKind, EventName, ServedEvent};
+use cresset_misp_events::{
+    Annotated, AnnotationTarget, IndexEntry, IndexFeature, IndexSelection, ResultOrder, SortKey,
+};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
@@ -18,8 +20,6 @@ use super::published::has_non_misp_format;
 use super::{EventReader, EventView};
 use crate::contributions::{ContributionEntry, Result};
 use crate::result_keys::EventState;
-
-
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ListingScope {

@@ -7,8 +7,8 @@
 use std::collections::HashMap;
 
 use cresset_hub::access::{AccountId, ObjectHandle, ReadGrant};
-use cresset_interop::in_seconds;
 use cresset_hub::tables::TableRows;
+use cresset_interop::in_seconds;
 use cresset_policy::ExportSurface;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -16,8 +16,6 @@ use cresset_provenance::StoreError;
 use minicbor::{Decode, Encode};
 
 use super::{EventReader, MispEventService};
-
-
 
 const PAGE: usize = 4_096;
 const ROW_BYTES_MAX: usize = 128;

@@ -22,11 +22,9 @@ use serde::Serialize;
 use self::draft::DraftCommand;
 use self::request::{ReportScope, post_retrying_while_busy, read_text};
 use crate::control::{COMPOSE, ControlReportRequest, LIST_OBJECTS, ReportObjectsRequest};
-use crate::model::{LabelOrigin, Report, Affected, KeyPoint};
+use crate::model::{Affected, KeyPoint, LabelOrigin, Report};
 use crate::request::ReportRequest;
 use crate::selection::ReportObjectPage;
-
-
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &[

@@ -27,7 +27,7 @@ pub(crate) struct ObjectStatusDetail {
 }
 
 impl ObjectStatusDetail {
-    pub(super) fn with_message(self, message: &str) -> Self {
+    fn with_message(self, message: &str) -> Self {
         Self { message: Some(truncate_detail(message)), ..self }
     }
 }

@@ -56,7 +56,7 @@ pub(crate) struct ImportJob {
     pub(super) verifier: CachingVerifier,
     started: UnixSeconds,
     /// Held during imports and operator actions.
-    pub(super) work: Mutex<ImportWorkState>,
+    work: Mutex<ImportWorkState>,
     /// A copy updated after each file or listing, so that status requests do not wait for an import.
     status: Mutex<ImportStatus>,
 }

@@ -238,7 +238,7 @@ impl StixComparison<'_> {
 /// Maximum number of objects examined per element. Only widely shared elements, such as a producer's identity, exceed it.
 const HOLDERS_MAX: usize = 256;
 
-pub(super) struct OwnedVersions {
+struct OwnedVersions {
     pub(super) owner: Owner,
     /// Oldest first.
     pub(super) versions: Vec<ObjectRecord>,

@@ -395,7 +395,7 @@ fn find_next_log_key_names(hub: &HubEntry) -> Result<Option<(LogId, LogKeyNames)
 }
 
 /// Lists the names of the waiting keys, which the next request would reuse.
-pub(super) fn list_waiting_keys(lifecycle: &LifecycleService, hub: &HubEntry) -> Result<Vec<KeyName>, KeyStoreError> {
+fn list_waiting_keys(lifecycle: &LifecycleService, hub: &HubEntry) -> Result<Vec<KeyName>, KeyStoreError> {
     let keys = &*lifecycle.keys;
     let membership = &lifecycle.membership;
     let mut names = Vec::new();

@@ -179,7 +179,7 @@ const SEPARATORS: [char; 3] = [',', ';', '|'];
 
 /// What is known about the text that a URL stands in.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum UrlContext {
+enum UrlContext {
     /// It ends at a space, and other values can follow.
     FreeText,
     /// The cell is one URL, unless another begins in it.

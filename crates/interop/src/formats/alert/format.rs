@@ -217,7 +217,7 @@ fn read_tlp_and_exercise(view: &VerifiedView) -> Option<(Tlp, bool)> {
 }
 
 /// No field has the `VALUE` role, so alerts and messages contain no indicators.
-pub(super) struct AlertSchema;
+struct AlertSchema;
 
 impl Schema for AlertSchema {
     fn roles(&self, _: &Unit, field: &Attribute) -> FieldRoles {

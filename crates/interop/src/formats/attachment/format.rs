@@ -156,7 +156,7 @@ const FILE_NAME: &str = "filename";
 const ABOUT: &str = "about";
 
 /// The decryption key has no role, so it is withheld whenever policy demands any redaction: the file itself cannot be redacted.
-pub(super) struct AttachmentSchema;
+struct AttachmentSchema;
 
 impl Schema for AttachmentSchema {
     fn roles(&self, _: &Unit, field: &Attribute) -> FieldRoles {

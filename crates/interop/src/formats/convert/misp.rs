@@ -437,7 +437,7 @@ const TAGS_MAX: usize = 32;
 
 /// Descriptive tags. Handling tags are left out, because markings carry that information.
 #[derive(Default)]
-pub(super) struct DescriptiveTags {
+struct DescriptiveTags {
     pub(super) of_object: BTreeMap<String, Marking>,
     /// Keyed by the path of the outermost list element that contains the tag.
     of_elements: HashMap<Vec<PathStep>, BTreeMap<String, Marking>>,
@@ -476,7 +476,7 @@ const TEXTS_BYTES_MAX: usize = 1 << 20;
 
 /// The texts of an object that belong to no single value.
 #[derive(Default)]
-pub(super) struct ReportTexts {
+struct ReportTexts {
     /// One report for each marking, so that a stricter text does not restrict the others.
     by_marking: BTreeMap<Marking, String>,
     pub(super) omitted: usize,

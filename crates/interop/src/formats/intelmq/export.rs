@@ -241,7 +241,7 @@ const TRANSPORTS: &str = "tcp,udp,icmp,ip,igmp,ggp,ipencap,st2,cbt,egp,igp,bbn-r
 
 /// Writes one event. If a key is added twice, the first value wins.
 #[derive(Default)]
-pub(super) struct EventLineWriter {
+struct EventLineWriter {
     fields: ObjectWriter,
     keys: HashSet<String>,
 }

@@ -551,7 +551,7 @@ const TYPE_BYTES_MAX: usize = 100;
 
 /// Assigns path steps to the members of an array, so that withheld members leave no visible gaps.
 #[derive(Default)]
-pub(super) struct MispStepAllocator(json::PathStepAllocator);
+struct MispStepAllocator(json::PathStepAllocator);
 
 impl MispStepAllocator {
     /// Uses the member's UUID or tag name if it is unique, otherwise the next ordinal for its marking.

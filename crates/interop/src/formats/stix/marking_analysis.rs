@@ -394,7 +394,7 @@ type Version = (usize, Option<Timestamp>, bool);
 /// Which objects of a list are versions of each other.
 ///
 /// A version that states its own TLP replaces the earlier ones; all others share the strictest marking.
-pub(super) struct VersionGroups {
+struct VersionGroups {
     /// For each object, the position that represents the current versions of its id.
     current_positions: Vec<usize>,
     is_replaced: Vec<bool>,

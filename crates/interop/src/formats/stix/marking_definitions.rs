@@ -267,7 +267,7 @@ const PUBLIC_RELEASE: &str = "PUBREL";
 const DESCRIPTIVE: [&str; 3] = ["AIS", "NO-PII-PRESENT", "INFORMATION-DIRECTLY-RELATED-TO-CYBERSECURITY-THREAT"];
 
 /// Whether a marking is unclassified, allows release, and has no other control.
-pub(super) fn is_public_acs_marking(marking: &Value<'_>) -> bool {
+fn is_public_acs_marking(marking: &Value<'_>) -> bool {
     let Some(controls) = marking.get("control_set") else { return false };
 
     let determinations = read_string_list(controls, "formal_determination");

@@ -299,7 +299,7 @@ fn tighten_marking_refs(object: &Value<'_>, type_name: &str, marking: &Marking, 
 }
 
 /// Labels the objects of one view.
-pub(super) struct RedPapLabeller {
+struct RedPapLabeller {
     known: MarkingDefinitions,
     ids: BTreeSet<String>,
     definition: serde_json::Value,

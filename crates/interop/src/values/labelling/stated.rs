@@ -328,7 +328,7 @@ const ALIASES: [(&str, &str, &str); 2] =
     [("coordinated-disclosure", "purpose", "coordinated-disclosure"), ("internal-use", "licence", "internal-use")];
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum UsageCondition {
+enum UsageCondition {
     /// The tag is not a condition.
     None,
     /// A marking that has this condition and no other limit, to be merged into the element's.

@@ -231,12 +231,12 @@ fn folds_to_ascii(c: char) -> bool {
     c.is_ascii() || c == '\u{212a}'
 }
 
-pub(super) fn is_zero_width_join_control(c: char) -> bool {
+fn is_zero_width_join_control(c: char) -> bool {
     matches!(c, '\u{200c}' | '\u{200d}')
 }
 
 /// Soft hyphens, zero-width spaces, marks and overrides of the writing direction, byte-order marks.
-pub(super) fn is_format_control(c: char) -> bool {
+fn is_format_control(c: char) -> bool {
     matches!(c,
         '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }

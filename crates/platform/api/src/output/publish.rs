@@ -352,7 +352,7 @@ pub fn format_confirmation_notice(objects: &[PublishedObject]) -> String {
 /// Maximum number of benign values to print; `--json` has more.
 const GUARDED_SHOWN_MAX: usize = 50;
 
-pub(super) fn format_findings(quality: &QualityFindings) -> String {
+fn format_findings(quality: &QualityFindings) -> String {
     format_warning_list_matches(quality) + &format_benign_values(quality) + &format_missing_context(quality)
 }
 

@@ -392,7 +392,7 @@ pub(super) fn summarise_account(account: &Account, snapshot: &MembershipSnapshot
 }
 
 /// A language that the hub has and a known time zone, each in its canonical spelling.
-pub(super) struct LocaleChoice {
+struct LocaleChoice {
     pub(super) language: Option<String>,
     pub(super) time_zone: Option<String>,
 }

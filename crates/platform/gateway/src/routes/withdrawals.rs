@@ -24,7 +24,7 @@ const REQUEST_BYTES_MAX: usize = 16 << 10;
 /// What to withdraw, and why.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct NewWithdrawal {
+struct NewWithdrawal {
     /// UUID of the object. All its versions are withdrawn.
     uuid: String,
     /// `error` (holders keep a hidden copy), `personal-data` or `source-protection` (they destroy it), or `legal-order` (they review it).

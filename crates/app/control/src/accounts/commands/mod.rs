@@ -118,13 +118,13 @@ pub struct AccountAddArguments {
     pub(crate) organisation: String,
     /// The organisation's UUID in MISP [default: a new one].
     #[arg(long, value_name = "UUID")]
-    pub(crate) organisation_uuid: Option<String>,
+    organisation_uuid: Option<String>,
     /// Sector under NIS2, for example `energy`.
     #[arg(long)]
     pub(crate) sector: Option<String>,
     /// Its organisation is a public body.
     #[arg(long)]
-    pub(crate) public_body: bool,
+    public_body: bool,
     /// The constituent has a need to know, and may read TLP:AMBER.
     #[arg(long)]
     pub(crate) need_to_know: bool,
@@ -139,28 +139,28 @@ pub struct AccountAddArguments {
     pub(crate) publishes: bool,
     /// Let it submit events for an operator to publish or refuse (`cresset review contribution`).
     #[arg(long)]
-    pub(crate) contributes: bool,
+    contributes: bool,
     /// Let it manage its organisation's accounts over HTTPS. Only for constituents.
     #[arg(long)]
-    pub(crate) administers: bool,
+    administers: bool,
     /// Give a system the alert role (people always have it): acknowledge alerts, and with --publishes clear and relay them.
     #[arg(long)]
-    pub(crate) alerts: bool,
+    alerts: bool,
     /// The account is for an AI assistant. It may call only the MCP endpoint, which never serves TLP:RED or TLP:AMBER+STRICT.
     #[arg(long)]
-    pub(crate) assistant: bool,
+    assistant: bool,
     /// Give an account that writes what all others have: the time of arrival as MISP's `timestamp`, so that a poll misses nothing.
     #[arg(long)]
-    pub(crate) arrival_times: bool,
+    arrival_times: bool,
     /// Serve all STIX objects over TAXII in this version [default: the version of each object].
     #[arg(long, value_enum, value_name = "VERSION")]
-    pub(crate) stix_version: Option<StixVersion>,
+    stix_version: Option<StixVersion>,
     /// The language of its page, mails and situation report: en, de, fr, or one that you have added [default: en].
     #[arg(long, value_name = "TAG")]
-    pub(crate) language: Option<String>,
+    language: Option<String>,
     /// The time zone of those, such as Europe/Vienna [default: UTC].
     #[arg(long, value_name = "ZONE")]
-    pub(crate) time_zone: Option<String>,
+    time_zone: Option<String>,
     /// Its subject at the identity provider in [national.oidc], to log in with OIDC tokens.
     #[arg(long)]
     pub(crate) subject: Option<String>,

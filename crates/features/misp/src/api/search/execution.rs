@@ -6,11 +6,14 @@ use std::borrow::Cow;
 use std::io::Write;
 use std::ops::ControlFlow;
 
-use cresset_misp_events::{Placeholders, DocumentWriter, Page, RestSearchScope, ResultOrder, SearchCriteria, SightingsByAttribute, SortKey, WithSightings};
 use cresset_hub::access::{ObjectHandle, Query};
 use cresset_interop::misp::served::{Fields, ServedEvent};
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::stix::{BundleWriter, EventConverter, SharedStixObjects};
+use cresset_misp_events::{
+    DocumentWriter, Page, Placeholders, RestSearchScope, ResultOrder, SearchCriteria, SightingsByAttribute, SortKey,
+    WithSightings,
+};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde_json::Value;
@@ -24,8 +27,6 @@ use crate::api::state::ResponseWriter;
 use crate::contributions::ContributionError;
 use crate::ids::{host_organisation, parse_json_uuid};
 use crate::reader::{Ending, EventReader, EventView, ListedEvent, ListingScope, RelatedEvents};
-
-
 
 pub(super) struct RestSearch<'r, 'a> {
     pub(super) reader: &'r EventReader<'a>,

@@ -9,9 +9,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, LazyLock};
 
-use cresset_misp_events::{WithSightings, RestSearchScope, SearchCriteria, SortKey};
 use cresset_hub::access::Query;
 use cresset_interop::misp::served::{Fields, ServedEvent};
+use cresset_misp_events::{RestSearchScope, SearchCriteria, SortKey, WithSightings};
 use cresset_protocol::domain;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::Value;
@@ -27,8 +27,6 @@ use crate::contributions::ContributionError;
 use crate::ids::parse_json_uuid;
 use crate::reader::{Ending, EventView, ListedEvent};
 use crate::result_keys::{CachedSearch, EventState, ResultKey, ResultKeys, ResultKind};
-
-
 
 /// How often a page is begun again because its results changed while they were read.
 const ATTEMPTS_MAX: usize = 32;

@@ -464,7 +464,7 @@ pub(super) fn is_set(value: &Value<'_>) -> bool {
 
 /// Where an object stands in its file.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ObjectRole {
+enum ObjectRole {
     Envelope,
     OnlyRecord,
     Record,

@@ -41,7 +41,7 @@ pub(super) struct SchemaField {
     only_in: Option<CsafVersion>,
 }
 
-pub(super) const fn optional(name: &'static str, shape: SchemaShape) -> SchemaField {
+const fn optional(name: &'static str, shape: SchemaShape) -> SchemaField {
     SchemaField { name, shape, is_required: false, only_in: None }
 }
 

@@ -202,7 +202,7 @@ fn has_whole_number_type(element: &Value<'_>) -> bool {
 const IDENTIFYING: [&str; 6] = ["type", "value", "object_relation", "name", "referenced_uuid", "relationship_type"];
 
 /// Derives UUIDs for events and elements that have none. They use version 4, which every MISP tool accepts.
-pub(super) struct UuidDeriver<'s> {
+struct UuidDeriver<'s> {
     secret: &'s [u8; 32],
     /// How often each UUID was derived, so that identical siblings get distinct UUIDs.
     seen: BTreeMap<ObjectUuid, u32>,
