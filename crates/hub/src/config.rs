@@ -117,9 +117,7 @@ impl HubNetworkConfig {
     /// [`ProxyError`] if the proxy settings are unusable.
     pub fn build_routing(&self) -> Result<Routing, ProxyError> {
         const MIB: NonZeroU32 = NonZeroU32::new(1 << 20).expect("not zero");
-        let mut routing = Routing::default();
-        routing.proxy = self.load_proxy()?;
-        routing.use_carriers = self.use_carriers;
+        let mut routing = Routing { proxy: self.load_proxy()?, use_carriers: self.use_carriers, ..Routing::default() };
         if let Some(mib) = self.carrier_mib_per_s {
             routing.carrier_bytes_per_s = mib.saturating_mul(MIB);
         }

@@ -52,7 +52,7 @@ pub(crate) const DECIDE: Operation<GrowthRequest, GrowthResponse> = Operation::p
 
 pub(crate) fn routes(lists: Arc<BlockLists>) -> Router {
     Routes::new(lists)
-        .blocking(STATUS, |lists, _, ()| Ok(lists.refresh_and_report_status()?))
+        .blocking(STATUS, |lists, _, ()| lists.refresh_and_report_status())
         .blocking(DECIDE, apply_and_log_decision)
         .finish()
 }

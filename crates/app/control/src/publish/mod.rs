@@ -105,7 +105,7 @@ fn reassess(
         let named = if all { "all STIX objects".to_owned() } else { format!("{} STIX objects", uuids.len()) };
         call.context.action_log.record_action(uid, format!("reassess {named}"), String::new());
     }
-    Ok(control.publisher.reassess_markings_and_republish(uid, (!all).then_some(uuids), dry_run)?)
+    control.publisher.reassess_markings_and_republish(uid, (!all).then_some(uuids), dry_run)
 }
 
 impl PublishService {

@@ -248,8 +248,7 @@ mod tests {
 
     fn withdraw(history: &mut ObjectImportHistory, number: u64, version: u64, gaps: &[(u64, u64)]) -> Option<u64> {
         let withdrawal = Withdrawal::new(ObjectUuid([2; 16]), ObjectVersion(version), Class::Error);
-        let mut numbering = FileNumbering::default();
-        numbering.gaps = gaps.to_vec();
+        let numbering = FileNumbering { gaps: gaps.to_vec(), ..FileNumbering::default() };
         history.add_withdrawal(file(number), &withdrawal, &numbering).map(|last| last.0)
     }
 

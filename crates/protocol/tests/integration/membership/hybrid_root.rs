@@ -77,9 +77,8 @@ fn sign_handover(chain: &RosterChain, second: SecondSignature) -> SignedRoster {
 
     let terms = HandoverTerms { old, new, expires: body.issued };
     let message = terms.signing_bytes(&before.consortium());
-    let mut fields = RosterExtensions::default();
-    fields.root = Some(RootHandover { terms, signature: stretch(&P384_KEY, &message).into() });
-    fields.root_ml_dsa = second(&message);
+    let root = Some(RootHandover { terms, signature: stretch(&P384_KEY, &message).into() });
+    let fields = RosterExtensions { root, root_ml_dsa: second(&message), ..RosterExtensions::default() };
 
     let bytes = fields.append_to(&codec::encode(&body)).unwrap();
     let message = roster_signing_bytes(&before.consortium(), body.version, &roster_digest(&bytes));

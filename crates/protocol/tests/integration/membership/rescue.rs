@@ -256,8 +256,7 @@ fn replacement(signer: &P384PublicKey, change: fn(&mut HandoverTerms)) -> Signed
     let mut terms = HandoverTerms { old, new, expires: body.issued };
     change(&mut terms);
     let signature = stretch(signer.as_bytes(), &terms.signing_bytes(&before.consortium())).into();
-    let mut fields = RosterExtensions::default();
-    fields.root = Some(RootHandover { terms, signature });
+    let fields = RosterExtensions { root: Some(RootHandover { terms, signature }), ..RosterExtensions::default() };
     let mut signed = sign(&body, &OFFICERS[..2]);
     signed.body = fields.append_to(&signed.body).unwrap();
     let message = roster_signing_bytes(&before.consortium(), body.version, &roster_digest(&signed.body));
