@@ -10,6 +10,7 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::activity::{ActivityLog, Requester, Subject, UNKNOWN_USER};
 use cresset_hub::error::ServiceError;
 use cresset_hub::startup::HubServices;
@@ -39,6 +40,7 @@ pub struct Routes<Service> {
 pub struct RouteContext {
     pub action_log: OperatorActionLog,
     pub plans: PlanApprovalService,
+    pub storage: GatewayStorage,
     activity: Arc<ActivityLog>,
     uploads: Arc<Semaphore>,
 }
@@ -151,6 +153,7 @@ impl RouteContext {
         Self {
             action_log: OperatorActionLog::new(hub),
             plans: PlanApprovalService::new(hub),
+            storage: GatewayStorage::from_hub(hub),
             activity: hub.log.activity.clone(),
             uploads: Arc::new(Semaphore::new(UPLOADS_CONCURRENT_MAX)),
         }
