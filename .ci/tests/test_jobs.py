@@ -51,7 +51,8 @@ class Check(unittest.TestCase):
     def test_an_edit_of_the_hub_runs_its_tests_the_model_and_the_frozen_releases(self):
         plan = self.plan("crates/hub/src/lib.rs")
         self.assertEqual(plan["crates"], {"hub", "node", "testnet"})
-        self.assertEqual((plan["jobs"], plan["scenarios"]), ({"lint", "clippy", "model"}, {"restrictions"}))
+        self.assertEqual((plan["jobs"], plan["scenarios"]), ({"lint", "model"}, {"restrictions"}))
+        self.assertEqual(plan["clippy"], {"hub"})
 
     def test_a_page_needs_no_build_unless_it_has_commands(self):
         self.assertEqual(self.plan("docs/limits.md"), {"jobs": {"lint"}})
