@@ -14,6 +14,7 @@ mod field;
 mod findings;
 mod known_roles;
 mod networks;
+mod object_kind;
 mod phrases;
 mod pseudonym;
 mod repeats;
@@ -28,8 +29,8 @@ use thiserror::Error;
 use field::last_path_key;
 use repeats::VALUES_MAX;
 
-pub use self::examine::{NationalSources, stated_kind_in};
 pub use self::findings::{Victims, findings_in};
+pub use self::object_kind::{NationalSources, stated_kind_in};
 pub use self::role_detector::{InternalAssetError, InternalAssets};
 pub use self::split::answering_element;
 pub use classified::ClassificationAuthority;
