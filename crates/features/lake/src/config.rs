@@ -107,20 +107,6 @@ impl LakeConfig {
         }
 
         // Check where to export, and how often (`every` is in seconds).
-        self.validate_location()?;
-        if self.every == 0 {
-            return Err(LakeError::Setting("`every` must be at least 1s"));
-        }
-
-        // Whoever can read the outer of two nested lakes could read both.
-        if others.iter().any(|other| other.overlaps(&self.location())) {
-            return Err(LakeError::Setting("its location overlaps another [[lake]]"));
-        }
-        Ok(())
-    }
-
-    /// Checks that the lake is either a directory or a valid location in an S3 bucket.
-    fn validate_location(&self) -> Result<(), LakeError> {
         if self.directory.is_none() && self.url.is_none() {
             return Err(LakeError::Setting("`directory` or `url` is missing"));
         }
@@ -131,6 +117,15 @@ impl LakeConfig {
             return Err(LakeError::Setting(
                 "folder names in `prefix` must consist of letters, digits, `.`, `_` and `-`",
             ));
+        }
+
+        if self.every == 0 {
+            return Err(LakeError::Setting("`every` must be at least 1s"));
+        }
+
+        // Whoever can read the outer of two nested lakes could read both.
+        if others.iter().any(|other| other.overlaps(&self.location())) {
+            return Err(LakeError::Setting("its location overlaps another [[lake]]"));
         }
         Ok(())
     }

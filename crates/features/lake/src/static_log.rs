@@ -54,7 +54,11 @@ pub(crate) fn export_log(
     summary.files_written = writer.files_written + 1;
 
     // Only now remove the partly filled tiles that full ones replace: the old checkpoint needed them.
-    writer.delete_replaced_partial_tiles()?;
+    for folder in &writer.replaced_partials {
+        for path in target.list(folder)? {
+            target.delete(&path)?;
+        }
+    }
     Ok(summary)
 }
 
@@ -123,15 +127,6 @@ impl TileWriter<'_> {
         }
         self.files_written += 1;
         self.target.put(&path, load_content()?)
-    }
-
-    fn delete_replaced_partial_tiles(&self) -> Result<(), LakeError> {
-        for folder in &self.replaced_partials {
-            for path in self.target.list(folder)? {
-                self.target.delete(&path)?;
-            }
-        }
-        Ok(())
     }
 }
 

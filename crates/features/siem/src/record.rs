@@ -205,19 +205,6 @@ fn build_indicator_fields(content: &SiemIndicator) -> Value {
 
     // Detection rules look for the value in the field for its type.
     let hash_field = content.file_hash_algorithm().map(|algorithm| format!("file.hash.{algorithm}"));
-    push_value_fields(content, &text, hash_field.as_deref(), &mut fields);
-    build_nested_object(fields)
-}
-
-/// Adds an indicator's value to `fields`, under the names where detection rules look for it in the Elastic Common
-/// Schema (ECS): an address under `ip`, a domain under `url.domain`, and so on. `text` is the value as a string.
-/// For a file hash, `hash_field` is the field for its algorithm, if there is one.
-fn push_value_fields<'f>(
-    content: &SiemIndicator,
-    text: &str,
-    hash_field: Option<&'f str>,
-    fields: &mut Vec<(&'f str, Value)>,
-) {
     match &content.value {
         Observable::Address(_) => fields.push(("ip", json!(text))),
         Observable::Service(host, port) => {
@@ -233,7 +220,7 @@ fn push_value_fields<'f>(
             fields.push(("file.pe.imphash", json!(text)))
         }
         Observable::Digest(_) | Observable::FuzzyHash(_) => {
-            if let Some(field) = hash_field {
+            if let Some(field) = hash_field.as_deref() {
                 fields.push((field, json!(text)));
             }
         }
@@ -243,6 +230,8 @@ fn push_value_fields<'f>(
 
         _ => {}
     }
+
+    build_nested_object(fields)
 }
 
 /// ECS uses the type names of STIX observables.
@@ -339,23 +328,8 @@ impl CefExtension {
         if let Some(provider) = &content.provider {
             self.add_labelled_field("cs5", "provider", provider);
         }
-        self.add_standard_value_fields(content);
 
-        // The rest is optional. CEF counts time in milliseconds.
-        if let Some(time) = content.first_seen {
-            self.append_escaped_field("start", to_milliseconds(time));
-        }
-        if let Some(time) = content.last_seen {
-            self.append_escaped_field("end", to_milliseconds(time));
-        }
-        if let Some(comment) = &content.comment {
-            self.append_escaped_field("msg", comment);
-        }
-    }
-
-    /// Repeats the value in CEF's standard field for its type, if there is one: `dhost` and `dpt` are the destination
-    /// host and port, `suser` is the source user, and `fname` the file name.
-    fn add_standard_value_fields(&mut self, content: &SiemIndicator) {
+        // Also put the value under the standard key for its type.
         match &content.value {
             Observable::Address(address) => self.add_host(&Host::Address(*address)),
             Observable::Service(host, port) => {
@@ -368,6 +342,17 @@ impl CefExtension {
             Observable::FileName(name) => self.append_escaped_field("fname", name),
             value if content.file_hash_algorithm().is_some() => self.append_escaped_field("fileHash", value),
             _ => {}
+        }
+
+        // The rest is optional. CEF counts time in milliseconds.
+        if let Some(time) = content.first_seen {
+            self.append_escaped_field("start", to_milliseconds(time));
+        }
+        if let Some(time) = content.last_seen {
+            self.append_escaped_field("end", to_milliseconds(time));
+        }
+        if let Some(comment) = &content.comment {
+            self.append_escaped_field("msg", comment);
         }
     }
 

@@ -151,7 +151,17 @@ impl SearchEngine {
         let mut records = records.iter().peekable();
 
         while records.peek().is_some() {
-            let refused = self.send_bulk_request(take_bulk_items(&mut records, stamp)).await?;
+            let mut items = Vec::new();
+            let mut bytes = 0;
+            while bytes < BULK_BYTES
+                && let Some(record) = records.next()
+            {
+                let lines = format_bulk_item(record, stamp);
+                bytes += lines.len();
+                items.push((record, lines));
+            }
+
+            let refused = self.send_bulk_request(items).await?;
             if !refused.is_empty() {
                 let withdrawals: Vec<SiemRecord> = refused.iter().map(|record| record.to_withdrawal()).collect();
                 let withdrawal_items =
@@ -208,7 +218,22 @@ impl SearchEngine {
         loop {
             let body: String = items.iter().map(|(_, lines)| lines.as_str()).collect();
             let results = self.post_bulk_body(body, items.len()).await?;
-            items = collect_throttled_and_rejected(items, results, retries < BUSY_RETRIES_MAX, &mut rejected)?;
+
+            let mut throttled = Vec::new();
+            for ((record, lines), BulkItem { index: outcome }) in items.into_iter().zip(results) {
+                let status = StatusCode::from_u16(outcome.status).map_err(|_| SiemError::Response)?;
+                let kind = extract_sanitised_error_type(&outcome.error);
+                let is_document_error = kind.as_deref().is_some_and(|kind| DOCUMENT_ERRORS.contains(&kind));
+                match status {
+                    _ if status.is_success() => {}
+                    StatusCode::BAD_REQUEST if is_document_error && record.content.is_some() => rejected.push(record),
+                    StatusCode::TOO_MANY_REQUESTS if retries < BUSY_RETRIES_MAX => throttled.push((record, lines)),
+                    // This includes version conflicts, because ignoring one could lose a withdrawal.
+                    _ => return Err(SiemError::Refused { action: BULK_ACTION, status, kind, retry_after: None }),
+                }
+            }
+
+            items = throttled;
             if items.is_empty() {
                 return Ok(rejected);
             }
@@ -242,46 +267,6 @@ impl SearchEngine {
             None => request,
         }
     }
-}
-
-/// Takes and formats as many records as fill one bulk request.
-fn take_bulk_items<'r>(
-    records: &mut impl Iterator<Item = &'r SiemRecord>,
-    stamp: DeliveryStamp,
-) -> Vec<(&'r SiemRecord, String)> {
-    let mut items = Vec::new();
-    let mut bytes = 0;
-    while bytes < BULK_BYTES
-        && let Some(record) = records.next()
-    {
-        let lines = format_bulk_item(record, stamp);
-        bytes += lines.len();
-        items.push((record, lines));
-    }
-    items
-}
-
-/// Returns the items to send again, and adds those that the mapping rejects to `rejected`. Other errors are fatal.
-fn collect_throttled_and_rejected<'r>(
-    items: Vec<(&'r SiemRecord, String)>,
-    results: Vec<BulkItem>,
-    may_retry: bool,
-    rejected: &mut Vec<&'r SiemRecord>,
-) -> Result<Vec<(&'r SiemRecord, String)>, SiemError> {
-    let mut throttled = Vec::new();
-    for ((record, lines), BulkItem { index: outcome }) in items.into_iter().zip(results) {
-        let status = StatusCode::from_u16(outcome.status).map_err(|_| SiemError::Response)?;
-        let kind = extract_sanitised_error_type(&outcome.error);
-        let is_document_error = kind.as_deref().is_some_and(|kind| DOCUMENT_ERRORS.contains(&kind));
-        match status {
-            _ if status.is_success() => {}
-            StatusCode::BAD_REQUEST if is_document_error && record.content.is_some() => rejected.push(record),
-            StatusCode::TOO_MANY_REQUESTS if may_retry => throttled.push((record, lines)),
-            // This includes version conflicts, because ignoring one could lose a withdrawal.
-            _ => return Err(SiemError::Refused { action: BULK_ACTION, status, kind, retry_after: None }),
-        }
-    }
-    Ok(throttled)
 }
 
 fn format_bulk_item(record: &SiemRecord, stamp: DeliveryStamp) -> String {

@@ -136,10 +136,16 @@ impl IndicatorSelector<'_> {
 
         let occupied = before.occupied_slots();
         let filled: BTreeSet<u64> = placed.values().copied().collect();
-        records.extend(build_withdrawals(object, &occupied, &filled));
+        records.extend(occupied.difference(&filled).map(|&slot| SiemRecord { object, slot, content: None }));
 
         // Describe what the SIEM will hold after a successful delivery, and when to refresh it.
-        let mut after = self.build_delivery_state(&filled, decisions);
+        let eligible = decisions.iter().filter(|(indicator, _)| self.may_send(indicator));
+        let mut after = ObjectDeliveryState {
+            slots: filled.last().map_or(0, |last| last + 1),
+            indicators: filled.len() as u64,
+            expires: eligible.filter_map(|(_, decision)| decision.changes_at).min(),
+            ..ObjectDeliveryState::default()
+        };
         if !placed.is_empty() {
             after.placement = Some(SlotPlacement::new(version, view, &placed));
             after.refresh = self.compute_refresh_time(&object, before, is_refresh || delivered.is_empty(), now);
@@ -156,21 +162,6 @@ impl IndicatorSelector<'_> {
             may_remove_values: !occupied.is_subset(&delivered.values().copied().collect()),
             related: BTreeSet::new(),
         })
-    }
-
-    /// Counts the filled slots, and finds when the first decision changes.
-    fn build_delivery_state(
-        &self,
-        filled: &BTreeSet<u64>,
-        decisions: &[(Indicator, DetectionDecision)],
-    ) -> ObjectDeliveryState {
-        let eligible = decisions.iter().filter(|(indicator, _)| self.may_send(indicator));
-        ObjectDeliveryState {
-            slots: filled.last().map_or(0, |last| last + 1),
-            indicators: filled.len() as u64,
-            expires: eligible.filter_map(|(_, decision)| decision.changes_at).min(),
-            ..ObjectDeliveryState::default()
-        }
     }
 
     /// Returns when all records of an object are to be sent again. Syslog gets no refreshes.
@@ -218,7 +209,11 @@ impl IndicatorSelector<'_> {
         }
 
         let Some(placement) = &before.placement else {
-            return Ok(self.infer_legacy_slots(authorised, values, selected, before));
+            // Release 0.2 stored only a digest of its selection, and numbered the slots in order.
+            if before.selection != Some(self.digest_legacy_selection(authorised, selected)) {
+                return Ok(SlotsByPosition::new());
+            }
+            return Ok(wanted.map(|(position, _)| position).zip(0..).collect());
         };
 
         // If the visible content is unchanged, every value is still at the same position.
@@ -230,23 +225,6 @@ impl IndicatorSelector<'_> {
         // Otherwise values may have moved. Load the version that was delivered, and match them by content.
         let earlier = self.load_delivered_values(&authorised.handle().object.uuid, placement)?;
         Ok(match_slots_by_content(&earlier, slots, wanted))
-    }
-
-    /// Infers the delivered slots if none are on record. Release 0.2 stored only a digest of its selection and numbered
-    /// the slots in order. Returns none unless that digest still matches.
-    fn infer_legacy_slots(
-        &self,
-        authorised: &AuthorisedView,
-        values: &[ViewValue],
-        selected: &BTreeSet<usize>,
-        before: &ObjectDeliveryState,
-    ) -> SlotsByPosition {
-        if before.selection != Some(self.digest_legacy_selection(authorised, selected)) {
-            return SlotsByPosition::new();
-        }
-
-        let sent = values.iter().enumerate().filter(|(_, value)| selected.contains(&value.indicator));
-        sent.map(|(position, _)| position).zip(0..).collect()
     }
 
     /// Computes the digest under which release 0.2 stored its selection of indicators.
@@ -306,15 +284,6 @@ impl IndicatorSelector<'_> {
         let object = &handle.object;
         format!("{} {} {} {} {grant}\n", self.target, object.version.0, object.log, object.index.0)
     }
-}
-
-/// Builds a record without content for each slot that was `occupied` and is no longer `filled`.
-fn build_withdrawals<'s>(
-    object: ObjectUuid,
-    occupied: &'s BTreeSet<u64>,
-    filled: &'s BTreeSet<u64>,
-) -> impl Iterator<Item = SiemRecord> {
-    occupied.difference(filled).map(move |&slot| SiemRecord { object, slot, content: None })
 }
 
 /// Gives each selected value its delivered slot or the lowest free one. Also returns the records to send.

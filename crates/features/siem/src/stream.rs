@@ -523,7 +523,11 @@ impl SweepScheduler {
         access: &AccessService,
         ledger: &StreamLedger,
     ) -> Result<BTreeSet<ObjectUuid>, StoreError> {
-        self.start_rescan_if_due();
+        // A requested pass waits for the running one, and for the pause after it.
+        if self.is_pass_requested && self.running.is_none() && self.not_before.is_none_or(|at| at <= Instant::now()) {
+            self.is_pass_requested = false;
+            self.running = Some((*ALL_OBJECTS.start(), Instant::now()));
+        }
 
         let mut page = BTreeSet::new();
         let Some((from, _)) = &self.running else { return Ok(page) };
@@ -535,14 +539,6 @@ impl SweepScheduler {
         }
         page.extend(ledger.list_objects(from, PAGE)?);
         Ok(page.into_iter().take(PAGE).collect())
-    }
-
-    /// Starts a requested pass, unless one is running or the pause after the last one has not ended.
-    fn start_rescan_if_due(&mut self) {
-        if self.is_pass_requested && self.running.is_none() && self.not_before.is_none_or(|at| at <= Instant::now()) {
-            self.is_pass_requested = false;
-            self.running = Some((*ALL_OBJECTS.start(), Instant::now()));
-        }
     }
 
     fn finish_page(&mut self, page: &BTreeSet<ObjectUuid>) {

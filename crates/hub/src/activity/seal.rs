@@ -11,7 +11,7 @@ use cresset_provenance::{Store, StoreError};
 use super::record::{AccessAction, Activity};
 use super::rows::{self, PAGE};
 use super::service::ActivityLog;
-use crate::tables::{self, RowChange, Table};
+use crate::tables::{self, Table};
 
 /// What is stored of a range of records.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -111,7 +111,17 @@ impl ActivityLog {
         let numbers = rows::load_numbers_below(&Table::Activity.open(&store), end, PAGE)?;
         let mut deletions = Vec::new();
         for &number in &numbers {
-            deletions.extend(self.build_removals(&store, number)?);
+            // Delete the record's row, its index rows, and its copy as a last use.
+            deletions.push(Table::Activity.removal(rows::format_name(number)));
+            let Some(record) = rows::load_record(&store, number)? else { continue };
+            deletions
+                .extend(self.rows.index_names(number, &record).iter().map(|name| Table::ActivityIndexes.removal(name)));
+
+            if let Some(copy) = self.rows.last_use_name(&record)
+                && rows::load_last_use(&store, &copy)? == Some(record)
+            {
+                deletions.push(Table::ActivityLastUses.removal(copy));
+            }
         }
         if numbers.len() < PAGE {
             deletions.push(Table::ActivitySeals.removal(rows::format_name(end)));
@@ -119,20 +129,6 @@ impl ActivityLog {
 
         tables::commit_unsynced(&store, deletions)?;
         Ok(true)
-    }
-
-    /// Deletes a record's row, its index rows, and its copy as a last use.
-    fn build_removals(&self, store: &Store, number: u64) -> Result<Vec<RowChange>, StoreError> {
-        let mut removals = vec![Table::Activity.removal(rows::format_name(number))];
-        let Some(record) = rows::load_record(store, number)? else { return Ok(removals) };
-
-        removals.extend(self.rows.index_names(number, &record).iter().map(|name| Table::ActivityIndexes.removal(name)));
-        if let Some(copy) = self.rows.last_use_name(&record)
-            && rows::load_last_use(store, &copy)? == Some(record)
-        {
-            removals.push(Table::ActivityLastUses.removal(copy));
-        }
-        Ok(removals)
     }
 }
 

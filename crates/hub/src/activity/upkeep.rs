@@ -15,7 +15,6 @@ use super::record::{ActivityRecord, GapCause};
 use super::rows;
 use super::service::ActivityLog;
 use crate::jobs::{Job, Next};
-use crate::state::data_dir::DataDirError;
 use crate::state::folder::StateDirectory;
 use crate::tables::Table;
 
@@ -30,24 +29,23 @@ impl ActivityLog {
     /// Records the start, and what happened since the last run. Never fails, because a hub must start on a full disk.
     pub(crate) fn record_start(&self, fence: &StateDirectory, was_restored: bool) {
         let is_complete = !was_restored && fence.read(STOP_MARKER, COMPLETE.len()).is_ok_and(|mark| mark == COMPLETE);
-        if let Err(error) = clear_stop_marker(fence) {
+
+        // Deleting works on a full disk. But in PostgreSQL, which has just stored the writer's lease, it would rewrite a table.
+        let cleared = if fence.is_in_postgres() { fence.write(STOP_MARKER, &[]) } else { fence.remove(STOP_MARKER) };
+        if let Err(error) = cleared {
             tracing::warn!(%error, "the activity record may not show whether this run ends in order");
         }
-        if !is_complete {
-            self.record_interruption();
+
+        // Record a gap from the newest record until now, unless the record only begins.
+        // If that record cannot be read, the gap may have begun at any time.
+        if !is_complete && let Some(since) = self.load_newest_record_time().unwrap_or(Some(UnixSeconds(0))) {
+            let now = self.now();
+            self.write_or_enqueue(ActivityRecord::from_gap(since.min(now), now, GapCause::Interruption));
         }
         self.import_offline_actions();
 
         let text = format!("start version {}", env!("CARGO_PKG_VERSION"));
         self.write_or_enqueue(ActivityRecord::from_process_action(self.now(), ActionKind::Start, text));
-    }
-
-    /// Records a gap from the newest record until now, unless the record only begins.
-    fn record_interruption(&self) {
-        // If that record cannot be read, the gap may have begun at any time.
-        let Some(since) = self.load_newest_record_time().unwrap_or(Some(UnixSeconds(0))) else { return };
-        let now = self.now();
-        self.write_or_enqueue(ActivityRecord::from_gap(since.min(now), now, GapCause::Interruption));
     }
 
     fn load_newest_record_time(&self) -> Result<Option<UnixSeconds>, StoreError> {
@@ -115,9 +113,4 @@ impl ActivityLog {
         })
         .await;
     }
-}
-
-/// Deleting works on a full disk. But in PostgreSQL, which has just stored the writer's lease, it would rewrite a table.
-fn clear_stop_marker(fence: &StateDirectory) -> Result<(), DataDirError> {
-    if fence.is_in_postgres() { fence.write(STOP_MARKER, &[]) } else { fence.remove(STOP_MARKER) }
 }

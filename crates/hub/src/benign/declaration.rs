@@ -82,7 +82,13 @@ pub(super) fn read_if_changed(
         // A declaration whose record is unchanged need not be opened again.
         if let Some(same) = known.get(&origin).filter(|known| known.record == record) {
             declarations.insert(origin, same.clone());
-        } else if let Some(declaration) = load_declaration(catalog, membership, &origin, record)? {
+        } else if let Some(hub) = membership.roster.hub(&origin)
+            && let Some(view) = catalog.open_if_readable(&record.object)?
+        {
+            let declaration = SiteDeclaration::parse_from_view(record, &view, hub.country);
+            let sites = declaration.sites.len();
+            tracing::info!(hub = hub.domain, sites, invalid = declaration.invalid, "loaded a hub's declared sites");
+
             declarations.insert(origin, Arc::new(declaration));
             has_new = true;
         }
@@ -90,22 +96,6 @@ pub(super) fn read_if_changed(
 
     let has_changed = has_new || declarations.len() != known.len();
     Ok(has_changed.then_some(declarations))
-}
-
-/// Opens one hub's declaration. `None` if the hub is not in the roster, or the object is unreadable.
-fn load_declaration(
-    catalog: &Catalog,
-    membership: &MembershipSnapshot,
-    origin: &HubId,
-    record: ObjectRecord,
-) -> Result<Option<SiteDeclaration>, StoreError> {
-    let Some(hub) = membership.roster.hub(origin) else { return Ok(None) };
-    let Some(view) = catalog.open_if_readable(&record.object)? else { return Ok(None) };
-
-    let declaration = SiteDeclaration::parse_from_view(record, &view, hub.country);
-    let sites = declaration.sites.len();
-    tracing::info!(hub = hub.domain, sites, invalid = declaration.invalid, "loaded a hub's declared sites");
-    Ok(Some(declaration))
 }
 
 fn find_newest_record_per_hub(

@@ -166,7 +166,20 @@ impl HubSites {
         };
 
         let sites = declaration.map(|declaration| declaration.sites.as_slice()).unwrap_or_default();
-        let (guarded, not_guarded) = partition_sites_by_acceptance(sites, status, &refusals);
+
+        // Split the declared sites into those that stay out of block lists, and the others.
+        let refused =
+            RefusedSites::new(refusals.iter().filter_map(|refusal| refusal.site.as_deref()).map(Observable::read));
+
+        let mut guarded = Vec::new();
+        let mut not_guarded = Vec::new();
+        for site in sites {
+            if status == DeclarationStatus::Accepted && !refused.overlaps(site) {
+                guarded.push(site.to_string());
+            } else {
+                not_guarded.push(site.to_string());
+            }
+        }
 
         Self {
             country: hub.country.to_string(),
@@ -180,27 +193,6 @@ impl HubSites {
             refusals,
         }
     }
-}
-
-/// Splits declared sites into those that stay out of block lists, and the others.
-fn partition_sites_by_acceptance(
-    sites: &[Observable],
-    status: DeclarationStatus,
-    refusals: &[SiteRefusal],
-) -> (Vec<String>, Vec<String>) {
-    let refused =
-        RefusedSites::new(refusals.iter().filter_map(|refusal| refusal.site.as_deref()).map(Observable::read));
-
-    let mut guarded = Vec::new();
-    let mut not_guarded = Vec::new();
-    for site in sites {
-        if status == DeclarationStatus::Accepted && !refused.overlaps(site) {
-            guarded.push(site.to_string());
-        } else {
-            not_guarded.push(site.to_string());
-        }
-    }
-    (guarded, not_guarded)
 }
 
 /// The values of entries of the kind [`BenignEntryKind::Refused`].

@@ -205,7 +205,12 @@ impl StoredBenignEntries {
         file: Option<(String, Vec<u8>)>,
     ) -> Result<(), ServiceError> {
         let mut rows = self.remove_unused_lists();
-        self.check_total_list_size()?;
+        if self.lists.values().map(|(_, bytes)| bytes).sum::<usize>() > LISTS_BYTES_MAX {
+            let message = format!("the imported lists would exceed {} MiB", LISTS_BYTES_MAX >> 20);
+            return Err(
+                ServiceError::usage_error(message).with_hint("remove one with `cresset blocklist benign remove NAME`")
+            );
+        }
 
         // Refusals get a row of their own: release 0.3.0 cannot parse them, and would lose every entry beside them.
         let (refusals, others): (Vec<&BenignEntry>, Vec<&BenignEntry>) =
@@ -235,17 +240,6 @@ impl StoredBenignEntries {
         let deletions = unused.map(|sha256| Table::BenignLists.removal(sha256)).collect();
         self.lists.retain(|sha256, _| named.contains(sha256));
         deletions
-    }
-
-    /// Fails if the imported lists together exceed [`LISTS_BYTES_MAX`].
-    fn check_total_list_size(&self) -> Result<(), ServiceError> {
-        if self.lists.values().map(|(_, bytes)| bytes).sum::<usize>() > LISTS_BYTES_MAX {
-            let message = format!("the imported lists would exceed {} MiB", LISTS_BYTES_MAX >> 20);
-            return Err(
-                ServiceError::usage_error(message).with_hint("remove one with `cresset blocklist benign remove NAME`")
-            );
-        }
-        Ok(())
     }
 }
 

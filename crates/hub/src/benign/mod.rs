@@ -112,7 +112,13 @@ impl BenignValueService {
         // The lock is held throughout, so concurrent callers wait for one rebuild instead of each doing their own.
         let mut cache = self.cached_guard.lock();
         let now = self.log.now().0;
-        let inputs = self.snapshot_allowlist_inputs();
+
+        // Take the current inputs, with one lock at a time.
+        let membership = self.log.membership.snapshot();
+        let stored = self.stored.read().clone();
+        let constituents = (*self.constituents.read())();
+        let declarations = self.declarations.read().clone();
+        let inputs = GuardInputs { membership, stored, constituents, declarations };
 
         // Reuse the cached guard unless it has expired or an input has changed.
         if let Some(cached) = cache.as_ref()
@@ -135,15 +141,6 @@ impl BenignValueService {
         *cache = Some(CachedGuard { guard: guard.clone(), lists, inputs, valid_until });
 
         guard
-    }
-
-    /// Takes the current inputs, with one lock at a time.
-    fn snapshot_allowlist_inputs(&self) -> GuardInputs {
-        let membership = self.log.membership.snapshot();
-        let stored = self.stored.read().clone();
-        let constituents = (*self.constituents.read())();
-        let declarations = self.declarations.read().clone();
-        GuardInputs { membership, stored, constituents, declarations }
     }
 
     /// Collects the names of hubs and constituents, the operators' entries and the declared sites.

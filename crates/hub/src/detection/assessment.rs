@@ -125,15 +125,6 @@ struct ReportPeriods {
 }
 
 impl ReportPeriods {
-    /// Takes in a report that ends at `end` and is not valid at `time`: it starts later, or has ended.
-    fn record_future_or_expired_report(&mut self, report: &IndicatorReport, end: u32, time: u32) {
-        if time < end {
-            self.next_start = self.next_start.min(report.from);
-        } else {
-            self.last_end = self.last_end.max(end);
-        }
-    }
-
     /// A false positive overrides every report. Otherwise one valid report is enough.
     fn find_exclusion_reason(&self, sightings: CombinedVerdict) -> Option<ExclusionReason> {
         match sightings.verdict {
@@ -167,8 +158,10 @@ pub fn assess_reports(
         if sightings.is_report_valid_at(&report, time) {
             periods.has_valid = true;
             assessment.add_valid_report(&report, end);
+        } else if time < end {
+            periods.next_start = periods.next_start.min(report.from);
         } else {
-            periods.record_future_or_expired_report(&report, end, time);
+            periods.last_end = periods.last_end.max(end);
         }
     }
 

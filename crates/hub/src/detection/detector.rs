@@ -125,20 +125,14 @@ impl<'a> IndicatorAssessor<'a> {
 
         // A false positive or expiry applies to its value in every object, so collect the disputed values first.
         for object in sightings.refresh_and_list_disputed_objects()? {
-            assessor.add_disputed_values(&object)?;
-        }
-        Ok(assessor)
-    }
-
-    /// Notes the values of an object that have a false-positive or expiry sighting.
-    fn add_disputed_values(&mut self, object: &ObjectUuid) -> Result<(), StoreError> {
-        let Some(source) = self.load_source_cached(object)? else { return Ok(()) };
-        for entry in &source.reports.by_value {
-            if source.sighted.get(&entry.indicator).is_some_and(|times| times.is_dispute()) {
-                self.disputed.insert(entry.value.clone());
+            let Some(source) = assessor.load_source_cached(&object)? else { continue };
+            for entry in &source.reports.by_value {
+                if source.sighted.get(&entry.indicator).is_some_and(|times| times.is_dispute()) {
+                    assessor.disputed.insert(entry.value.clone());
+                }
             }
         }
-        Ok(())
+        Ok(assessor)
     }
 
     /// Looks up every value in all visible objects, so that scores are complete.
@@ -463,7 +457,17 @@ impl<'a> IndicatorAssessor<'a> {
         let mut disputes = DisputedObjects::default();
         let values: Vec<&str> = self.disputed.iter().map(|value| &**value).collect();
         for batch in values.chunks(LOOKUP_BATCH) {
-            self.add_value_disputes(batch, &mut disputes)?;
+            for (value, objects) in batch.iter().zip(self.find_candidate_objects_per_value(batch)?) {
+                let assessment = self.assess_value(value, &objects)?.map(|verdict| verdict.assessment);
+                let state =
+                    assessment.map(|assessment| (assessment.exclusion_reason(0), assessment.next_change_time(0)));
+
+                // Leave the value out: the digest is stored, and must not let anyone confirm a guessed value after an erasure.
+                let state_digest = digest(format!("{state:?}").as_bytes());
+                for object in objects {
+                    disputes.add_dispute(object, state_digest);
+                }
+            }
         }
 
         // Then the stored false positives, which outlive their attributes.
@@ -473,21 +477,6 @@ impl<'a> IndicatorAssessor<'a> {
         }
 
         Ok(self.disputes.get_or_init(|| disputes))
-    }
-
-    /// Records the state of each disputed value for every object that may hold it.
-    fn add_value_disputes(&self, values: &[&str], disputes: &mut DisputedObjects) -> Result<(), StoreError> {
-        for (value, objects) in values.iter().zip(self.find_candidate_objects_per_value(values)?) {
-            let assessment = self.assess_value(value, &objects)?.map(|verdict| verdict.assessment);
-            let state = assessment.map(|assessment| (assessment.exclusion_reason(0), assessment.next_change_time(0)));
-
-            // Leave the value out: the digest is stored, and must not let anyone confirm a guessed value after an erasure.
-            let state_digest = digest(format!("{state:?}").as_bytes());
-            for object in objects {
-                disputes.add_dispute(object, state_digest);
-            }
-        }
-        Ok(())
     }
 }
 

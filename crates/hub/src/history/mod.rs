@@ -207,7 +207,12 @@ impl HistoryService {
 
         // Work out who is owed what. The records are read in bulk, and stay cached while `_prefetch` lives.
         let _prefetch = self.publisher.store().prefetch_records(copies.iter().map(|copy| copy.object.uuid));
-        let selections = self.select_copies_covered_by_grant(request, job, copies)?;
+        let scope = HistoryScope { group: request.group, approver: job.approver };
+        let selector = Selector { catalog: self.publisher.catalog(), scope, since: job.since, hubs: &job.hubs };
+        let mut selections: Vec<Selection> = Vec::new();
+        for selection in parallel::PUBLISH.map(copies, |copy| selector.select_if_covered(copy)) {
+            selections.extend(selection?);
+        }
 
         // Batches bound how much content is in memory at once.
         let uuid_and_size = |selection: &Selection| (selection.candidate.copy.object.uuid, selection.bytes);
@@ -218,23 +223,6 @@ impl HistoryService {
             }
         }
         Ok(())
-    }
-
-    /// Finds, in parallel, the copies that a grant covers and the hubs to which each is due.
-    fn select_copies_covered_by_grant(
-        &self,
-        request: &HistoryRequest,
-        job: &HistoryJob,
-        copies: Vec<ObjectRecord>,
-    ) -> Result<Vec<Selection>, StoreError> {
-        let scope = HistoryScope { group: request.group, approver: job.approver };
-        let selector = Selector { catalog: self.publisher.catalog(), scope, since: job.since, hubs: &job.hubs };
-
-        let mut selections = Vec::new();
-        for selection in parallel::PUBLISH.map(copies, |copy| selector.select_if_covered(copy)) {
-            selections.extend(selection?);
-        }
-        Ok(selections)
     }
 
     /// Sends a batch of older objects to hubs that joined after they were published. Returns an (object, recipient)

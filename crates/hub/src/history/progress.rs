@@ -9,7 +9,6 @@ use super::job::{HistoryJob, Pass};
 use crate::catalog::history;
 use crate::log::LocalLog;
 use crate::membership::MembershipSnapshot;
-use crate::membership::history::HistoryRequest;
 
 /// How long after its last arrival received history counts as recent.
 const RECENT_SECONDS: u64 = SECONDS_PER_DAY;
@@ -93,42 +92,30 @@ impl HistoryProgress {
             let job = HistoryJob::load_or_create(&log.store, request)?;
             progress.running |= !job.pass.is_finished;
             for hub in other_hubs.iter().filter(|hub| job.hubs.contains(&hub.id)) {
-                progress.add_outgoing_status_row(&snapshot, request, &job, hub);
+                // A grant for a sharing group also lists its old members, who need nothing. Show only hubs that the job has
+                // counted objects for.
+                if request.group.is_some() && !job.pass.counts.contains_key(&hub.id) {
+                    continue;
+                }
+
+                let counts = job.pass.counts.get(&hub.id).copied().unwrap_or_default();
+                let state = progress.outgoing_state(&job.pass, &hub.id);
+                progress.outgoing.push(OutgoingHistory {
+                    to: hub.country.to_string(),
+                    domain: hub.domain.clone(),
+                    group: request.group.and_then(|id| snapshot.groups.get(&id)).map(|group| group.name.clone()),
+                    since: job.since.0,
+                    state,
+                    sent: counts.sent,
+                    withheld: counts.withheld,
+                    awaiting_approval: counts.awaiting_approval,
+                    reached: job.pass.reached.map(|time| time.0),
+                });
             }
         }
 
         progress.add_incoming_status_rows(log, &snapshot, &other_hubs)?;
         Ok(progress)
-    }
-
-    /// Adds a row to the status report, saying how far this hub has got with sending its older objects to `hub`.
-    /// `request` is the grant that entitles late joiners to them, and `job` is the work on it.
-    fn add_outgoing_status_row(
-        &mut self,
-        snapshot: &MembershipSnapshot,
-        request: &HistoryRequest,
-        job: &HistoryJob,
-        hub: &HubEntry,
-    ) {
-        // A grant for a sharing group also lists its old members, who need nothing. Show only hubs that the job has
-        // counted objects for.
-        if request.group.is_some() && !job.pass.counts.contains_key(&hub.id) {
-            return;
-        }
-
-        let counts = job.pass.counts.get(&hub.id).copied().unwrap_or_default();
-        let state = self.outgoing_state(&job.pass, &hub.id);
-        self.outgoing.push(OutgoingHistory {
-            to: hub.country.to_string(),
-            domain: hub.domain.clone(),
-            group: request.group.and_then(|id| snapshot.groups.get(&id)).map(|group| group.name.clone()),
-            since: job.since.0,
-            state,
-            sent: counts.sent,
-            withheld: counts.withheld,
-            awaiting_approval: counts.awaiting_approval,
-            reached: job.pass.reached.map(|time| time.0),
-        });
     }
 
     /// Adds the incoming side to the status report on history: the older objects that other hubs send to one that

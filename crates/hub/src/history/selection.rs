@@ -45,14 +45,6 @@ struct VersionReleases {
     selected: Option<ReleaseAudit>,
 }
 
-/// The hubs that joined after a release, by what they have got of it. A hub can be in several sets.
-#[derive(Default)]
-struct Newcomers {
-    due: BTreeSet<HubId>,
-    awaiting_approval: BTreeSet<HubId>,
-    sent: BTreeSet<HubId>,
-}
-
 impl Selector<'_> {
     /// Finds the hubs to which a local copy is due as history. Returns `None` if the grant does not cover it.
     pub(super) fn select_if_covered(&self, copy: ObjectRecord) -> Result<Option<Selection>, StoreError> {
@@ -68,7 +60,32 @@ impl Selector<'_> {
         let parent = LeafRef { log: copy.object.log, index, leaf: leaf.hash() };
         let record = HistoryRecord { scope: self.scope, parent, first_released: leaf.time };
 
-        let Newcomers { due, awaiting_approval, sent } = self.classify_newcomers(&earlier, &releases.tables);
+        // Some parts may be sent at once. Those that need an operator's approval are all that approval would allow,
+        // minus these.
+        let eligible_classes = self.scope.eligible_classes(&earlier);
+        let unapproved_classes = &self.scope_if_approved().eligible_classes(&earlier) - &eligible_classes;
+        let due_now = markings_of_classes(&earlier, &eligible_classes);
+        let due_after_approval = markings_of_classes(&earlier, &unapproved_classes);
+
+        let mut due = BTreeSet::new();
+        let mut awaiting_approval = BTreeSet::new();
+        let mut sent = BTreeSet::new();
+        for hub in self.find_newcomers(&earlier) {
+            // Is the hub still missing any of them?
+            let released = markings_released_to(releases.tables.iter(), &hub);
+            if !due_now.is_subset(&released) {
+                due.insert(hub);
+            }
+            if !due_after_approval.is_subset(&released) {
+                awaiting_approval.insert(hub);
+            }
+
+            // Has it got anything as history already?
+            let history_tables = releases.tables.iter().filter(|table| table.is_history());
+            if !markings_released_to(history_tables, &hub).is_empty() {
+                sent.insert(hub);
+            }
+        }
 
         // An unreadable copy is dealt with when it is opened.
         let bytes = match self.catalog.store.objects.read_payload(&copy.object) {
@@ -96,38 +113,6 @@ impl Selector<'_> {
             return Ok(None);
         }
         Ok(Some(copies))
-    }
-
-    /// Finds out which hubs that joined after a version was published are still owed parts of it. `earlier` is the
-    /// decision of that time, and `tables` are all recorded decisions on who got which parts. Parts are compared by
-    /// their markings. A hub can be in several of the resulting sets: due now, awaiting approval, and already sent
-    /// something.
-    fn classify_newcomers(&self, earlier: &ReleaseAudit, tables: &[ReleaseAudit]) -> Newcomers {
-        // Some parts may be sent at once. Those that need an operator's approval are all that approval would allow,
-        // minus these.
-        let eligible_classes = self.scope.eligible_classes(earlier);
-        let unapproved_classes = &self.scope_if_approved().eligible_classes(earlier) - &eligible_classes;
-        let due_now = markings_of_classes(earlier, &eligible_classes);
-        let due_after_approval = markings_of_classes(earlier, &unapproved_classes);
-
-        let mut newcomers = Newcomers::default();
-        for hub in self.find_newcomers(earlier) {
-            // Is the hub still missing any of them?
-            let released = markings_released_to(tables.iter(), &hub);
-            if !due_now.is_subset(&released) {
-                newcomers.due.insert(hub);
-            }
-            if !due_after_approval.is_subset(&released) {
-                newcomers.awaiting_approval.insert(hub);
-            }
-
-            // Has it got anything as history already?
-            let history_tables = tables.iter().filter(|table| table.is_history());
-            if !markings_released_to(history_tables, &hub).is_empty() {
-                newcomers.sent.insert(hub);
-            }
-        }
-        newcomers
     }
 
     /// Loads the releases of all `copies` of a version, of which `examined` is one.

@@ -71,7 +71,12 @@ impl Membership {
 
         // 3. Derive who may connect and receive. This fails if the transport cannot use the roster.
         let snapshots = self.build_snapshots(&next, now);
-        self.record_unsupported_version(snapshots.as_ref().err());
+
+        // Remember whether the roster failed for its wire version, so that operators can be told to upgrade.
+        *self.unsupported.lock() = match &snapshots {
+            Err(MembershipError::Transport(transport::MembershipError::NoCommonVersion { min, .. })) => Some(*min),
+            _ => None,
+        };
         let snapshots = snapshots?;
 
         // 4. Store the chain before it grants any right.
@@ -99,14 +104,6 @@ impl Membership {
     /// Whether the rosters that `hub` has sent show that it follows another chain. If so, the alarm names it.
     pub(crate) fn check_peer_follows_rival(&self, hub: HubId, its_rosters: &[SignedRoster]) -> bool {
         self.rivals.check_follower(hub, its_rosters, &self.state.lock().chain)
-    }
-
-    /// Remembers whether the last roster failed for its wire version, so that operators can be told to upgrade.
-    fn record_unsupported_version(&self, error: Option<&MembershipError>) {
-        *self.unsupported.lock() = match error {
-            Some(MembershipError::Transport(transport::MembershipError::NoCommonVersion { min, .. })) => Some(*min),
-            _ => None,
-        };
     }
 }
 

@@ -29,7 +29,20 @@ pub(super) fn collect_history_grants(
     groups: &BTreeMap<GroupId, GroupDocument>,
 ) -> Vec<HistoryRequest> {
     let mut requests = collect_member_history_grants(chain);
-    requests.extend(collect_group_history_grants(chain, groups).into_values());
+
+    // The latest grant for each sharing group.
+    let current = chain.effective();
+    let mut by_group = BTreeMap::new();
+    for summary in list_versions_after_first_members(chain) {
+        let version = summary.version;
+        for group in summary.history_groups.iter().filter_map(|id| groups.get(id)) {
+            let hubs = current.hubs().iter().filter(|hub| group.has_member(hub)).map(|hub| hub.id).collect();
+            by_group
+                .insert(group.id, HistoryRequest { group: Some(group.id), version, since: group.history_from, hubs });
+        }
+    }
+
+    requests.extend(by_group.into_values());
     requests
 }
 
@@ -64,25 +77,6 @@ fn collect_member_history_grants(chain: &RosterChain) -> Vec<HistoryRequest> {
     }
 
     admitted.into_iter().map(|((version, since), hubs)| HistoryRequest { group: None, version, since, hubs }).collect()
-}
-
-/// The latest grant for each sharing group.
-fn collect_group_history_grants(
-    chain: &RosterChain,
-    groups: &BTreeMap<GroupId, GroupDocument>,
-) -> BTreeMap<GroupId, HistoryRequest> {
-    let current = chain.effective();
-
-    let mut requests = BTreeMap::new();
-    for summary in list_versions_after_first_members(chain) {
-        let version = summary.version;
-        for group in summary.history_groups.iter().filter_map(|id| groups.get(id)) {
-            let hubs = current.hubs().iter().filter(|hub| group.has_member(hub)).map(|hub| hub.id).collect();
-            let request = HistoryRequest { group: Some(group.id), version, since: group.history_from, hubs };
-            requests.insert(group.id, request);
-        }
-    }
-    requests
 }
 
 /// Each version that was in force and whose predecessor listed any hubs.

@@ -63,7 +63,8 @@ pub struct Membership {
     unsupported: Mutex<Option<u16>>,
     importing: Mutex<()>,
     rivals: RivalRosters,
-    old_rosters: RosterCache,
+    /// The archived rosters that were read last.
+    old_rosters: Mutex<VecDeque<Arc<VerifiedRoster>>>,
     is_switch_unconfirmed: AtomicBool,
 }
 
@@ -116,7 +117,7 @@ impl Membership {
             agreeing: Mutex::default(),
             unsupported: Mutex::default(),
             importing: Mutex::default(),
-            old_rosters: RosterCache::default(),
+            old_rosters: Mutex::default(),
         })
     }
 
@@ -244,7 +245,24 @@ impl Membership {
 
     /// A roster of any version, if the chain has it.
     pub fn load_roster(&self, digest: &RosterDigest) -> Result<Option<Arc<VerifiedRoster>>, DataDirError> {
-        self.old_rosters.get_or_load(&self.chain(), &self.data_dir, digest)
+        let chain = self.chain();
+        if let Some(roster) = chain.by_digest(digest) {
+            return Ok(Some(roster.clone()));
+        }
+        if !chain.contains(digest) {
+            return Ok(None);
+        }
+        if let Some(roster) = self.old_rosters.lock().iter().find(|roster| roster.digest() == *digest) {
+            return Ok(Some(roster.clone()));
+        }
+
+        let roster = chain.load_roster(digest, &self.data_dir, &Verifier)?;
+        let mut cached = self.old_rosters.lock();
+        cached.truncate(CACHED_ROSTERS_MAX - 1);
+        if let Some(roster) = &roster {
+            cached.push_front(roster.clone());
+        }
+        Ok(roster)
     }
 
     /// Like [`Self::load_roster`], for callers that ask again later. A roster that cannot be read is logged, and counts as unknown.
@@ -361,38 +379,6 @@ pub enum MembershipError {
 
 /// A hub that catches up reads the grants of several logs at once, and those of one time name the same few versions.
 const CACHED_ROSTERS_MAX: usize = 4;
-
-/// The archived rosters that were read last.
-#[derive(Default)]
-struct RosterCache(Mutex<VecDeque<Arc<VerifiedRoster>>>);
-
-impl RosterCache {
-    /// The roster of `chain` with this digest, if it has one.
-    fn get_or_load(
-        &self,
-        chain: &RosterChain,
-        data_dir: &DataDir,
-        digest: &RosterDigest,
-    ) -> Result<Option<Arc<VerifiedRoster>>, DataDirError> {
-        if let Some(roster) = chain.by_digest(digest) {
-            return Ok(Some(roster.clone()));
-        }
-        if !chain.contains(digest) {
-            return Ok(None);
-        }
-        if let Some(roster) = self.0.lock().iter().find(|roster| roster.digest() == *digest) {
-            return Ok(Some(roster.clone()));
-        }
-
-        let roster = chain.load_roster(digest, data_dir, &Verifier)?;
-        let mut cached = self.0.lock();
-        cached.truncate(CACHED_ROSTERS_MAX - 1);
-        if let Some(roster) = &roster {
-            cached.push_front(roster.clone());
-        }
-        Ok(roster)
-    }
-}
 
 /// The rosters of `chain` from `first` on, conflicting ones included. Each is read only when it is asked for.
 fn read_rosters_from(

@@ -36,26 +36,30 @@ pub fn import_list(
         Err(_) => bytes.to_vec(),
     };
     let list = verify_list(&membership.data_dir, &der, now)?;
-    check_not_older(membership, &list, now)?;
+
+    // Replaying an old list must not undo a revocation.
+    if let Some(stored) = load_stored(&membership.data_dir)?
+        && verify_list(&membership.data_dir, &stored.list, now).is_ok_and(|stored| stored.follows(&list))
+    {
+        return Err(RevocationError::Older);
+    }
 
     // Merge it with the earlier lists, and store the result before it applies.
     let roster = membership.snapshot().roster.clone();
     let entries = merge_entries(&list, &membership.revocations(), &roster);
-    store_list(membership, der, &entries)?;
+
+    let rows =
+        entries.iter().map(|(serial, last)| StoredRevocationEntry { serial: serial.as_bytes().to_vec(), last: *last });
+    let encoded = codec::encode(&StoredRevocations { list: der, entries: rows.collect() });
+    if encoded.len() > KEPT_BYTES_MAX {
+        return Err(RevocationError::TooMany);
+    }
+    membership.data_dir.set_revocations(&encoded)?;
 
     let revocations = Revocations::new(entries);
     let counting = list.entries.iter().filter(|(serial, _)| revocations.refuses(serial, roster.version())).count();
     membership.set_revocations(revocations);
     Ok(ImportedRevocationList { list, entries_in_force: counting, roster: roster.version() })
-}
-
-/// Fails if the stored list is newer, because replaying an old list must not undo a revocation.
-fn check_not_older(membership: &Membership, list: &RevocationList, now: UnixSeconds) -> Result<(), RevocationError> {
-    let Some(stored) = load_stored(&membership.data_dir)? else { return Ok(()) };
-    match verify_list(&membership.data_dir, &stored.list, now) {
-        Ok(stored_list) if stored_list.follows(list) => Err(RevocationError::Older),
-        _ => Ok(()),
-    }
 }
 
 /// Finds the last roster version under which each entry applies. A roster issued after a revocation overrules it.
@@ -79,20 +83,4 @@ fn merge_entries(
         entries.entry(serial.clone()).or_insert(RosterVersion(0));
     }
     entries
-}
-
-/// Writes a list and the merged entries to disk, unless they exceed the size limit.
-fn store_list(
-    membership: &Membership,
-    der: Vec<u8>,
-    entries: &BTreeMap<Serial, RosterVersion>,
-) -> Result<(), RevocationError> {
-    let rows =
-        entries.iter().map(|(serial, last)| StoredRevocationEntry { serial: serial.as_bytes().to_vec(), last: *last });
-    let encoded = codec::encode(&StoredRevocations { list: der, entries: rows.collect() });
-    if encoded.len() > KEPT_BYTES_MAX {
-        return Err(RevocationError::TooMany);
-    }
-    membership.data_dir.set_revocations(&encoded)?;
-    Ok(())
 }

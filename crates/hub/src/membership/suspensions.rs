@@ -3,7 +3,7 @@
 use cresset_crypto::Verifier;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::SUSPENSION_INTERVAL_SECONDS;
-use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionError, Suspensions, VerifiedSuspension};
+use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionError, VerifiedSuspension};
 
 use super::snapshot::StoredMembership;
 use super::{Membership, MembershipError};
@@ -16,7 +16,21 @@ impl Membership {
         let mut next = state.clone();
         next.suspensions.retain(|known| !has_suspension_cooldown_elapsed(known, now));
 
-        let (accepted, first_refusal) = add_new_suspensions(&mut next, &state.suspensions, statements, now);
+        // Add the valid statements that are new, and remember the first refusal.
+        let known: Vec<&SignedSuspension> = state.suspensions.iter().map(VerifiedSuspension::signed).collect();
+        let mut accepted = Vec::new();
+        let mut first_refusal = None;
+        for statement in statements.iter().filter(|statement| !known.contains(statement)) {
+            match verify_and_add_suspension(&mut next, statement, now) {
+                Ok(Some(suspension)) => {
+                    log_suspension(&suspension, now);
+                    accepted.push(suspension.signed().clone());
+                }
+                Ok(None) => {}
+                Err(error) => first_refusal = first_refusal.or(Some(error)),
+            }
+        }
+
         if !accepted.is_empty() {
             let current: Vec<_> = next.suspensions.iter().map(|suspension| suspension.signed().clone()).collect();
             let views = self.build_snapshots(&next, now)?;
@@ -50,29 +64,6 @@ impl Membership {
             Err(error) => tracing::error!(%error, "cannot apply the expiry of a suspension"),
         }
     }
-}
-
-/// Adds the valid statements that are not `known` to `state`. Returns them, and the first refusal.
-fn add_new_suspensions(
-    state: &mut StoredMembership,
-    known: &Suspensions,
-    statements: &[SignedSuspension],
-    now: UnixSeconds,
-) -> (Vec<SignedSuspension>, Option<SuspensionError>) {
-    let known: Vec<&SignedSuspension> = known.iter().map(VerifiedSuspension::signed).collect();
-    let mut accepted = Vec::new();
-    let mut first_refusal = None;
-    for statement in statements.iter().filter(|statement| !known.contains(statement)) {
-        match verify_and_add_suspension(state, statement, now) {
-            Ok(Some(suspension)) => {
-                log_suspension(&suspension, now);
-                accepted.push(suspension.signed().clone());
-            }
-            Ok(None) => {}
-            Err(error) => first_refusal = first_refusal.or(Some(error)),
-        }
-    }
-    (accepted, first_refusal)
 }
 
 /// Verifies a suspension and adds it to `state`. Returns `None` if it changes nothing.

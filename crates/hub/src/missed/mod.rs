@@ -7,7 +7,6 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +63,16 @@ impl MissedUpdateService {
         let snapshot = publisher.membership().snapshot();
         let mut report = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
-            let mut objects = self.list_owed_objects(&hub.id, &unseen)?;
+            // The hub's queue, corrected by the updates that it has not seen.
+            let mut objects = queue::load_page(publisher.store(), Table::MissedUpdates, &hub.id, COUNTED_MAX)?;
+            for update in &unseen {
+                if update.hubs.contains(&hub.id) {
+                    objects.insert(update.uuid);
+                } else {
+                    objects.remove(&update.uuid);
+                }
+            }
+
             let mut state = self.determine_sending_state(&hub.id);
             if objects.is_empty() {
                 objects = queue::load_page(publisher.store(), Table::MissedUpdatesUnsent, &hub.id, COUNTED_MAX)?;
@@ -83,19 +91,6 @@ impl MissedUpdateService {
             });
         }
         Ok(report)
-    }
-
-    /// The objects in a hub's queue, corrected by the updates that the queue has not seen.
-    fn list_owed_objects(&self, hub: &HubId, unseen: &[OwedUpdate]) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-        let mut objects = queue::load_page(self.publisher.store(), Table::MissedUpdates, hub, COUNTED_MAX)?;
-        for update in unseen {
-            if update.hubs.contains(hub) {
-                objects.insert(update.uuid);
-            } else {
-                objects.remove(&update.uuid);
-            }
-        }
-        Ok(objects)
     }
 
     /// Updates the states in a report that was made before a block or the emergency stop was lifted.

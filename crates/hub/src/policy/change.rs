@@ -36,7 +36,7 @@ const HISTORY_PERIOD: Duration = Duration::from_secs(60);
 pub async fn keep_policy_current(policy: Arc<PolicyService>, network: NetworkHandle, job: Job<'_>) {
     let mut job = job.watching(policy.membership.subscribe());
     let mut gate_was_open = false;
-    let mut fetcher = BundleFetcher { network, last_fetch: None };
+    let mut last_fetch: Option<Instant> = None;
     let mut last_history_update = Instant::now();
 
     loop {
@@ -47,7 +47,16 @@ pub async fn keep_policy_current(policy: Arc<PolicyService>, network: NetworkHan
         if roster_is_new || gate_is_open != gate_was_open || policy.fault().is_some() {
             // A new roster may name another bundle, which is fetched at once.
             let pause = if roster_is_new { Duration::ZERO } else { FETCH_PERIOD };
-            fetcher.apply_policy_or_fetch_bundle(&policy, pause).await;
+            let applied = cresset_tasks::block_in_place(|| apply_required_policy(&policy));
+            if let Err(PolicyError::ConsortiumMissing(bundle)) = applied
+                && last_fetch.is_none_or(|time| time.elapsed() >= pause)
+            {
+                last_fetch = Some(Instant::now());
+                if distribution::fetch_and_store_bundle(&policy, &network, &bundle).await {
+                    // A remaining error is kept and retried.
+                    let _ = cresset_tasks::block_in_place(|| apply_required_policy(&policy));
+                }
+            }
         }
         gate_was_open = gate_is_open;
 
@@ -56,29 +65,6 @@ pub async fn keep_policy_current(policy: Arc<PolicyService>, network: NetworkHan
             let changes =
                 cresset_tasks::block_in_place(|| history::load_and_cache_logged_changes(&policy.store, &policy.log.id));
             job.record(changes.map(drop));
-        }
-    }
-}
-
-/// Fetches a missing consortium bundle from peers, which limit the rate of requests.
-struct BundleFetcher {
-    network: NetworkHandle,
-    last_fetch: Option<Instant>,
-}
-
-impl BundleFetcher {
-    /// Applies the required policy. Fetches its bundle if that is missing, unless the last request was within `pause`.
-    async fn apply_policy_or_fetch_bundle(&mut self, policy: &Arc<PolicyService>, pause: Duration) {
-        let applied = cresset_tasks::block_in_place(|| apply_required_policy(policy));
-        let Err(PolicyError::ConsortiumMissing(bundle)) = applied else { return };
-        if self.last_fetch.is_some_and(|time| time.elapsed() < pause) {
-            return;
-        }
-
-        self.last_fetch = Some(Instant::now());
-        if distribution::fetch_and_store_bundle(policy, &self.network, &bundle).await {
-            // A remaining error is kept and retried.
-            let _ = cresset_tasks::block_in_place(|| apply_required_policy(policy));
         }
     }
 }

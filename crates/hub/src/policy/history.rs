@@ -161,14 +161,23 @@ pub(super) fn load_and_cache_logged_changes(store: &Store, log: &LogId) -> Resul
     let tree = store.logs.tree(log)?;
 
     // Continue where the cache ends, or else from the start of the log.
-    let (next_index, mut changes) = match load_valid_cache(store, log, &tree, size)? {
+    let (mut next_index, mut changes) = match load_valid_cache(store, log, &tree, size)? {
         Some(cached) => (cached.size.0, cached.changes),
         None => (0, Vec::new()),
     };
     if next_index == size.0 {
         return Ok(changes);
     }
-    changes.extend(read_changes_from(store, log, next_index, size)?);
+    while next_index < size.0 {
+        let entries = store.logs.entries(log, next_index..(next_index + ENTRIES_PER_READ).min(size.0))?;
+        if entries.is_empty() {
+            return Err(StoreError::Inconsistent { what: "log" });
+        }
+        for entry in entries {
+            changes.extend(LoggedPolicyChange::read(log, &entry, Some(LeafIndex(next_index))));
+            next_index += 1;
+        }
+    }
 
     // Keep only the newest changes, so that the cached row stays within its size limit.
     changes.drain(..changes.len().saturating_sub(CHANGES_MAX));
@@ -191,27 +200,6 @@ fn load_valid_cache(
     let is_prefix =
         cached.size <= size && tree.frontier_at(cached.size).is_ok_and(|frontier| frontier.root() == cached.root);
     Ok(is_prefix.then_some(cached))
-}
-
-/// Reads the changes in the leaves from `next_index` up to `size`.
-fn read_changes_from(
-    store: &Store,
-    log: &LogId,
-    mut next_index: u64,
-    size: TreeSize,
-) -> Result<Vec<LoggedPolicyChange>, StoreError> {
-    let mut changes = Vec::new();
-    while next_index < size.0 {
-        let entries = store.logs.entries(log, next_index..(next_index + ENTRIES_PER_READ).min(size.0))?;
-        if entries.is_empty() {
-            return Err(StoreError::Inconsistent { what: "log" });
-        }
-        for entry in entries {
-            changes.extend(LoggedPolicyChange::read(log, &entry, Some(LeafIndex(next_index))));
-            next_index += 1;
-        }
-    }
-    Ok(changes)
 }
 
 pub fn load_stored_bundle(store: &Store, digest: &PolicyDigest) -> Result<Option<PolicyBundle>, StoreError> {

@@ -69,7 +69,15 @@ pub fn adopt_bundle(
 /// Builds the bundle for a proposal. Fails if its policies are in force already, or its version is not new.
 fn build_next_bundle(policy: &PolicyService, proposal: &NationalPolicyProposal) -> Result<PolicyBundle, AdoptionError> {
     let adopted = load_adoption_history(policy)?.bundles;
-    let newest = find_highest_version(policy, &adopted)?;
+
+    // The highest version that was ever in force, including those that were rolled back.
+    let mut newest = 0_u64;
+    for digest in adopted.iter().flatten() {
+        if let Some(earlier) = load_stored_bundle(&policy.store, digest)? {
+            newest = newest.max(earlier.version);
+        }
+    }
+
     let version = proposal.version.unwrap_or(newest.saturating_add(1));
     let bundle = PolicyBundle::overlay(&proposal.name, version, Layer::National, &proposal.policies);
 
@@ -82,17 +90,6 @@ fn build_next_bundle(policy: &PolicyService, proposal: &NationalPolicyProposal) 
         return Err(AdoptionError::Old { version, newest });
     }
     Ok(bundle)
-}
-
-/// The highest version that was ever in force, including those that were rolled back.
-fn find_highest_version(policy: &PolicyService, adopted: &[Option<PolicyDigest>]) -> Result<u64, StoreError> {
-    let mut highest = 0;
-    for digest in adopted.iter().flatten() {
-        if let Some(earlier) = load_stored_bundle(&policy.store, digest)? {
-            highest = highest.max(earlier.version);
-        }
-    }
-    Ok(highest)
 }
 
 /// Records an operator's approval if the change lifts a second-person rule, and returns the deadline if another is

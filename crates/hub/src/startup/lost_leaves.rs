@@ -35,7 +35,14 @@ pub(super) async fn fetch_missing_own_log_leaves(
     let deadline = Instant::now() + WAIT_MAX;
 
     loop {
-        if try_fill_each_gap(&filler, own_log, deadline).await? {
+        let mut is_complete = true;
+        // The newest leaves first, because the start mostly reads those.
+        for (log, range) in store.logs.gaps()?.into_iter().rev() {
+            if log == own_log {
+                is_complete &= Instant::now() < deadline && filler.fill(log, range, PEER_TIMEOUT).await;
+            }
+        }
+        if is_complete {
             return Ok(());
         }
 
@@ -50,29 +57,11 @@ pub(super) async fn fetch_missing_own_log_leaves(
         }
 
         // A peer with a newer member list (roster) sends no leaves until we have that list too, so fetch it.
-        catch_up_with_rosters(network, membership, clock, deadline).await;
+        for peer in network.peers() {
+            if peer.limited && Instant::now() < deadline {
+                current_log::sync_rosters_and_find_log(membership, network, peer.hub, clock).await;
+            }
+        }
         tokio::time::sleep(RETRY_PERIOD).await;
     }
-}
-
-/// Asks each peer whose session is limited for its rosters, until `deadline`.
-async fn catch_up_with_rosters(network: &NetworkHandle, membership: &Membership, clock: &Clock, deadline: Instant) {
-    // A peer with a newer roster sends no leaves until this hub has that roster too.
-    for peer in network.peers() {
-        if peer.limited && Instant::now() < deadline {
-            current_log::sync_rosters_and_find_log(membership, network, peer.hub, clock).await;
-        }
-    }
-}
-
-/// Tries each gap of `own_log` until `deadline`, and returns whether all are filled.
-async fn try_fill_each_gap(filler: &GapFiller<'_>, own_log: LogId, deadline: Instant) -> Result<bool, StoreError> {
-    let mut is_complete = true;
-    // The newest leaves first, because the start mostly reads those.
-    for (log, range) in filler.store.logs.gaps()?.into_iter().rev() {
-        if log == own_log {
-            is_complete &= Instant::now() < deadline && filler.fill(log, range, PEER_TIMEOUT).await;
-        }
-    }
-    Ok(is_complete)
 }

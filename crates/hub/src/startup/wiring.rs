@@ -3,9 +3,7 @@
 use std::sync::Arc;
 
 use cresset_crypto::at_rest::DataKey;
-use cresset_interop::Formats;
 use cresset_network::NetworkHandle;
-use cresset_network::transport::Clock;
 use cresset_policy::detectors::{Detectors, PseudonymKey};
 use cresset_protocol::codec::Canonical;
 use cresset_protocol::ids::SECONDS_PER_DAY;
@@ -38,11 +36,9 @@ use crate::missed::MissedUpdateService;
 use crate::policy::PolicyService;
 use crate::publish::{PublishSecrets, Publisher, PublisherParts};
 use crate::quarantine::QuarantineFilter;
-use crate::review::quality::QualityChecks;
-use crate::review::{GatewayDrafts, ReviewQueue};
+use crate::review::ReviewQueue;
 use crate::sightings::SightingService;
 use crate::sites::SiteDeclarationService;
-use crate::state::clock::MonotonicClock;
 use crate::state::confirmed_clock::ConfirmedClock;
 use crate::state::disk_reserve::DiskReserve;
 use crate::subject::{DataSubjectService, ErasureLedger};
@@ -63,19 +59,6 @@ pub(super) struct TaskChannels {
     pub(super) status: watch::Sender<ReplicationStatus>,
 }
 
-/// The dependencies that only the publisher and the services below it need.
-struct PublisherDependencies {
-    formats: Formats,
-    detectors: Detectors,
-    checks: QualityChecks,
-    drafts: Arc<dyn GatewayDrafts>,
-}
-
-struct Clocks {
-    wall: Clock,
-    monotonic: MonotonicClock,
-}
-
 /// Builds all services, each from those that it depends on.
 ///
 /// This only connects them at start-up; nothing runs yet. Also returns the channel ends that the background tasks
@@ -88,25 +71,17 @@ pub(super) fn build_services(
     store: Arc<Store>,
     peers: NetworkHandle,
 ) -> Result<(HubServices, TaskChannels), StartError> {
-    let HubDependencies { backend, keys, clock, monotonic, formats, detectors, checks, drafts } = dependencies;
+    let backend = dependencies.backend.clone();
+    let keys = dependencies.keys.clone();
 
     // A lasting secret, from which the publisher derives its keys for pseudonyms and digests.
     let secret = credentials.data_dir.load_or_create_pseudonym_key(&*keys)?;
 
     // The hub's own log, and the publisher that writes to it.
     let (events, writer_events) = mpsc::channel(WRITER_EVENTS_MAX);
-    let log = build_local_log(
-        config,
-        credentials,
-        manifest,
-        &store,
-        keys.clone(),
-        Clocks { wall: clock, monotonic },
-        events,
-    )?;
+    let log = build_local_log(config, credentials, manifest, &store, &dependencies, events)?;
     QuarantineFilter::install(&log);
-    let publishing = PublisherDependencies { formats, detectors, checks, drafts };
-    let publisher = build_publisher(config, &log, peers, &secret, publishing)?;
+    let publisher = build_publisher(config, &log, peers, &secret, dependencies)?;
     let catalog = publisher.catalog().clone();
     let review = publisher.review().clone();
 
@@ -161,16 +136,15 @@ fn build_local_log(
     credentials: HubCredentials,
     manifest: &Canonical<LogManifest>,
     store: &Arc<Store>,
-    keys: Arc<dyn KeyStore>,
-    clocks: Clocks,
+    dependencies: &HubDependencies,
     events: mpsc::Sender<WriterEvent>,
 ) -> Result<Arc<LocalLog>, StartError> {
     let id = LogManifest::log_id(manifest);
-    let Clocks { wall: clock, monotonic } = clocks;
+    let HubDependencies { keys, clock, monotonic, .. } = dependencies;
     let HubCredentials { me, data_dir, membership, .. } = credentials;
-    let secret = data_dir.load_or_create_pseudonym_key(&*keys)?;
+    let secret = data_dir.load_or_create_pseudonym_key(keys.as_ref())?;
     let activity = Arc::new(ActivityLog::new(config, store, secret.secret_bytes(), clock.clone()));
-    let writer = writer::build_paused_writer(config, store, keys, &membership, id, clock.clone(), events)?;
+    let writer = writer::build_paused_writer(config, store, keys.clone(), &membership, id, clock.clone(), events)?;
 
     Ok(Arc::new(LocalLog {
         writer,
@@ -180,9 +154,9 @@ fn build_local_log(
         consortium: membership.snapshot().consortium(),
         id,
         origin: manifest.value().origin.clone(),
-        confirmed_clock: Arc::new(ConfirmedClock::resume(store, &id, clock.clone(), monotonic)),
+        confirmed_clock: Arc::new(ConfirmedClock::resume(store, &id, clock.clone(), monotonic.clone())),
         disk: Arc::new(DiskReserve::new(config)),
-        clock,
+        clock: clock.clone(),
         store: store.clone(),
         membership,
         audiences: AudienceKeyManager::default(),
@@ -206,9 +180,9 @@ fn build_publisher(
     log: &Arc<LocalLog>,
     network: NetworkHandle,
     secret: &DataKey,
-    dependencies: PublisherDependencies,
+    dependencies: HubDependencies,
 ) -> Result<Arc<Publisher>, StartError> {
-    let PublisherDependencies { formats, detectors, checks, drafts } = dependencies;
+    let HubDependencies { formats, detectors, checks, drafts, .. } = dependencies;
     let me = log.me;
     let store = &log.store;
 

@@ -57,7 +57,11 @@ pub(super) fn build_paused_writer(
         // A read-only replica never signs.
         keys: if store.is_read_only() { Vec::new() } else { log_keys::find_signing_periods(&*keys, listed)? },
         active_hubs: snapshot.active_hubs().len(),
-        pace: build_writer_timing(config),
+        pace: WriterTiming {
+            sign_wait_ms: config.log.sign_wait_s.saturating_mul(1_000),
+            gate_wait_ms: config.log.gate_wait_s.saturating_mul(1_000),
+            ..WriterTiming::default()
+        },
 
         // The fence records each signing outside the database, so that a restore to an older state is noticed.
         fence_dir: config.fence_dir(),
@@ -70,15 +74,6 @@ pub(super) fn build_paused_writer(
         let _ = events.blocking_send(event);
     });
     Ok(LogWriter::paused(store.clone(), keys, writer_config, forward))
-}
-
-/// Converts the configured waiting times to the writer's milliseconds.
-fn build_writer_timing(config: &HubConfig) -> WriterTiming {
-    WriterTiming {
-        sign_wait_ms: config.log.sign_wait_s.saturating_mul(1_000),
-        gate_wait_ms: config.log.gate_wait_s.saturating_mul(1_000),
-        ..WriterTiming::default()
-    }
 }
 
 /// Starts the log writer, unless the log has to be recovered from peers first, or waits for its next generation.

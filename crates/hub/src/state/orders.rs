@@ -127,7 +127,12 @@ impl OperatorRestrictions {
         let new_sizes = quarantine.as_ref().map(|new| new.trusted.clone());
         if old_sizes != new_sizes {
             for trusted in old_sizes.into_iter().chain(new_sizes) {
-                self.record_quarantine_transition(*hub, trusted, now);
+                let transitions = self.quarantine_transitions.get_or_insert_default();
+                let number = transitions.last().map_or(0, |last| last.number.saturating_add(1));
+                transitions.push(QuarantineTransition { number, hub: *hub, trusted, at: now });
+                if transitions.len() > QUARANTINE_TRANSITIONS_MAX {
+                    transitions.remove(0);
+                }
             }
         }
 
@@ -135,15 +140,6 @@ impl OperatorRestrictions {
         all.extend(quarantine);
         if !all.is_empty() {
             self.quarantines = Some(all);
-        }
-    }
-
-    fn record_quarantine_transition(&mut self, hub: HubId, trusted: Vec<(LogId, TreeSize)>, at: UnixSeconds) {
-        let transitions = self.quarantine_transitions.get_or_insert_default();
-        let number = transitions.last().map_or(0, |last| last.number.saturating_add(1));
-        transitions.push(QuarantineTransition { number, hub, trusted, at });
-        if transitions.len() > QUARANTINE_TRANSITIONS_MAX {
-            transitions.remove(0);
         }
     }
 

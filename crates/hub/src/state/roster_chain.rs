@@ -58,14 +58,6 @@ impl DataDir {
         Some(body)
     }
 
-    /// The stored chain, or `None` if the hub has none yet.
-    fn find_roster_chain(&self, now: UnixSeconds) -> Result<Option<RosterChain>, DataDirError> {
-        match self.load_roster_chain(now, &Verifier) {
-            Err(DataDirError::Missing { .. }) => Ok(None),
-            chain => chain.map(Some),
-        }
-    }
-
     /// Stores the chain. A hub's first one may be outdated, so it is marked as unconfirmed.
     pub(crate) fn save_first_or_later_chain(&self, chain: &RosterChain) -> Result<(), DataDirError> {
         if !self.roster_folder().has_file(CHAIN)? {
@@ -135,7 +127,11 @@ pub struct ChainImport {
 impl ChainImport {
     /// Continues the stored chain, if there is one.
     pub fn new(data_dir: &DataDir, now: UnixSeconds) -> Result<Self, DataDirError> {
-        Ok(Self { data_dir: data_dir.clone(), now, chain: data_dir.find_roster_chain(now)?, position: 0 })
+        let chain = match data_dir.load_roster_chain(now, &Verifier) {
+            Err(DataDirError::Missing { .. }) => None,
+            chain => Some(chain?),
+        };
+        Ok(Self { data_dir: data_dir.clone(), now, chain, position: 0 })
     }
 
     /// The files that it writes to.

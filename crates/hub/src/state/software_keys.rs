@@ -88,42 +88,30 @@ impl SoftwareKeys {
             if keep_newer && list_key_files(directory)?.values().any(|path| is_modified_after(path, taken)) {
                 continue;
             }
-            written += Self::restore_key_folder(snapshot, folder, directory, taken)?;
-        }
-        Ok(written)
-    }
 
-    /// Restores the key files of one folder from a backup (`snapshot`) into `directory`, and returns how many
-    /// changed. A different key under the same name is set aside first. `taken` is the time of the snapshot.
-    fn restore_key_folder(
-        snapshot: &KeySnapshot,
-        folder: &str,
-        directory: &Path,
-        taken: SystemTime,
-    ) -> Result<usize, DataDirError> {
-        let mut written = 0;
-        for (name, content) in snapshot.key_files_in_folder(folder) {
-            let path = directory.join(name);
-            match fs::read(&path) {
-                Ok(existing) if existing == content => continue,
+            for (name, content) in snapshot.key_files_in_folder(folder) {
+                let path = directory.join(name);
+                match fs::read(&path) {
+                    Ok(existing) if existing == content => continue,
 
-                // This may be the only copy of another key, so it is kept under a new name.
-                Ok(existing) => {
-                    write_atomically(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &existing)?
+                    // This may be the only copy of another key, so it is kept under a new name.
+                    Ok(existing) => {
+                        write_atomically(&path.with_extension(format!("replaced-{}", snapshot.taken.0)), &existing)?
+                    }
+
+                    // No file is there, so the directory may be missing too.
+                    Err(error) if error.kind() == ErrorKind::NotFound => create_private_directory(directory)?,
+
+                    // A key that cannot be read cannot be set aside, and must not be overwritten.
+                    Err(error) => return Err(make_io_error_mapper(&path)(error)),
                 }
 
-                // No file is there, so the directory may be missing too.
-                Err(error) if error.kind() == ErrorKind::NotFound => create_private_directory(directory)?,
-
-                // A key that cannot be read cannot be set aside, and must not be overwritten.
-                Err(error) => return Err(make_io_error_mapper(&path)(error)),
+                // With the snapshot's time on the file, the newest snapshot wins in whatever order they are
+                // applied.
+                write_atomically(&path, content)?;
+                File::open(&path).and_then(|file| file.set_modified(taken)).map_err(make_io_error_mapper(&path))?;
+                written += 1;
             }
-
-            // With the snapshot's time on the file, the newest snapshot wins in whatever order they are
-            // applied.
-            write_atomically(&path, content)?;
-            File::open(&path).and_then(|file| file.set_modified(taken)).map_err(make_io_error_mapper(&path))?;
-            written += 1;
         }
         Ok(written)
     }

@@ -88,7 +88,15 @@ impl CsafFetcher {
         let source = RemoteProvider::fetch_metadata_and_keys(&self.config, downloader).await?;
         let mut report = FetchSummary::new(&self.config.name, downloader.redactor().clone());
         let (listed_files, inventory) = listing::list_advisories(&source, self.config.since, &mut report).await?;
-        let new_files = self.select_unprocessed_advisories(listed_files, &mut report)?;
+        let mut new_files = Vec::new();
+        for file in listed_files {
+            let (row, mark) = build_processed_record(&file);
+            if self.state.get(row)? == Some(mark) {
+                report.skipped += 1;
+            } else {
+                new_files.push(file);
+            }
+        }
 
         // Download a few files at a time, and verify each against the provider's keys.
         let source = &source;
@@ -107,10 +115,15 @@ impl CsafFetcher {
                     outages_in_a_row = 0;
                     self.import_advisory_if_new(file, document, &mut batch, &mut report).await?;
                 }
+                Err(error) if error.is_throttled() => break Err(error),
                 Err(error) => {
-                    let probe =
-                        record_failure_and_probe_provider(source, &file, error, &mut outages_in_a_row, &mut report);
-                    if let Err(unavailable) = probe.await {
+                    report.record_failure(&file.url, &error.to_string());
+
+                    // Tell an unavailable file from a provider that is down, by asking for its metadata.
+                    outages_in_a_row = if error.is_outage() { outages_in_a_row + 1 } else { 0 };
+                    if outages_in_a_row % OUTAGES_PER_CHECK == 1
+                        && let Err(unavailable) = source.download(&source.url, METADATA_BYTES_MAX).await
+                    {
                         break Err(unavailable);
                     }
                 }
@@ -125,50 +138,11 @@ impl CsafFetcher {
         Ok(report)
     }
 
-    /// Returns the files that no earlier run has processed in their present state, and counts the others as skipped.
-    fn select_unprocessed_advisories(
-        &self,
-        files: Vec<ListedAdvisory>,
-        report: &mut FetchSummary,
-    ) -> Result<Vec<ListedAdvisory>, StoreError> {
-        let mut unprocessed = Vec::new();
-        for file in files {
-            let (row, mark) = build_processed_record(&file);
-            if self.state.get(row)? == Some(mark) {
-                report.skipped += 1;
-            } else {
-                unprocessed.push(file);
-            }
-        }
-        Ok(unprocessed)
-    }
-
     /// Marks a file as processed, so that it is skipped until the provider changes it.
     fn mark_processed(&self, file: &ListedAdvisory) -> Result<(), StoreError> {
         let (row, mark) = build_processed_record(file);
         self.state.set(row, &mark)
     }
-}
-
-/// Reports a file that could not be fetched. Fails if the run must end, because the provider throttles or is down.
-async fn record_failure_and_probe_provider(
-    source: &RemoteProvider<'_>,
-    file: &ListedAdvisory,
-    error: FetchError,
-    outages_in_a_row: &mut usize,
-    report: &mut FetchSummary,
-) -> Result<(), FetchError> {
-    if error.is_throttled() {
-        return Err(error);
-    }
-    report.record_failure(&file.url, &error.to_string());
-
-    // Tell an unavailable file from a provider that is down, by asking for its metadata.
-    *outages_in_a_row = if error.is_outage() { *outages_in_a_row + 1 } else { 0 };
-    if *outages_in_a_row % OUTAGES_PER_CHECK == 1 {
-        source.download(&source.url, METADATA_BYTES_MAX).await?;
-    }
-    Ok(())
 }
 
 /// The key and value that mark a file as processed. Includes our version, since another release may accept a rejected file.

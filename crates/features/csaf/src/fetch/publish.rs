@@ -129,7 +129,8 @@ impl CsafFetcher {
         // Compare the advisory with the revision that the hub already has.
         let status = self.claim_revision_if_new(&advisory).map_err(|error| FetchError::Paused(error.message))?;
         if matches!(status, RevisionStatus::New | RevisionStatus::Current) {
-            self.save_location(&uuid, &file)?;
+            let location = Location { list: file.list.clone(), file: file.url.to_string(), next_check: 0 };
+            self.locations.set_json(uuid.hyphenated(), &location)?;
         }
         match status {
             // Not seen before, and now reserved for this provider.
@@ -252,29 +253,18 @@ impl CsafFetcher {
         };
 
         for (uuid, advisory) in part {
-            self.record_advisory_publish_result(uuid, advisory, &response, report)?;
+            let object = response.objects.iter().find(|object| object.uuid == uuid.hyphenated());
+            if let Some(reason) = object.and_then(|object| object.refused.as_ref()) {
+                // The rejection may be temporary, so the file is retried in the next run.
+                report.record_refusal(&advisory.file.url, reason);
+                continue;
+            }
+
+            report.published += 1;
+            self.state.set(&advisory.revision.row, &advisory.revision.value)?;
+            self.mark_processed(&advisory.file)?;
         }
         Ok(None)
-    }
-
-    /// Records whether the hub published or refused one advisory of a request.
-    fn record_advisory_publish_result(
-        &self,
-        uuid: &ObjectUuid,
-        advisory: &PendingAdvisory,
-        response: &PublishResponse,
-        report: &mut FetchSummary,
-    ) -> Result<(), StoreError> {
-        let object = response.objects.iter().find(|object| object.uuid == uuid.hyphenated());
-        if let Some(reason) = object.and_then(|object| object.refused.as_ref()) {
-            // The rejection may be temporary, so the file is retried in the next run.
-            report.record_refusal(&advisory.file.url, reason);
-            return Ok(());
-        }
-
-        report.published += 1;
-        self.state.set(&advisory.revision.row, &advisory.revision.value)?;
-        self.mark_processed(&advisory.file)
     }
 
     /// Publishes advisories. `label` applies to those that state no TLP.
@@ -302,14 +292,6 @@ impl CsafFetcher {
         self.mark_processed(file)
     }
 
-    fn save_location(&self, uuid: &ObjectUuid, file: &ListedAdvisory) -> Result<()> {
-        self.store_location(uuid, &Location { list: file.list.clone(), file: file.url.to_string(), next_check: 0 })
-    }
-
-    fn store_location(&self, uuid: &ObjectUuid, location: &Location) -> Result<()> {
-        Ok(self.locations.set_json(uuid.hyphenated(), location)?)
-    }
-
     /// Withdraws what the provider has removed, or reports it if that is too much.
     pub(super) async fn withdraw_removed_advisories(
         &self,
@@ -328,7 +310,7 @@ impl CsafFetcher {
                 _ if are_many => {
                     let next_check = self.hub.now().0 + SECONDS_PER_DAY;
                     let location = Location { list: advisory.list, file: advisory.file.into(), next_check };
-                    cresset_tasks::block_in_place(|| self.store_location(&advisory.uuid, &location))?;
+                    cresset_tasks::block_in_place(|| self.locations.set_json(advisory.uuid.hyphenated(), &location))?;
                 }
                 _ => {}
             }

@@ -220,7 +220,16 @@ fn render_file(
 ) -> Result<Option<Response>, HttpError> {
     let Some((directory, file)) = path.split_once('/') else {
         // The root holds only the provider's metadata and public key.
-        return Ok(render_root_file(provider, catalogue, base, path));
+        return Ok(match path {
+            METADATA => Some(
+                Json(provider.build_metadata(base, &catalogue.key.fingerprint(), catalogue.ceiling)).into_response(),
+            ),
+            KEY => {
+                let certificate = catalogue.key.export_certificate(&format!("CSAF provider {}", provider.domain()));
+                Some(build_response("application/pgp-keys", certificate.into()))
+            }
+            _ => None,
+        });
     };
 
     // A directory with a stricter label than the reader may see looks like one that does not exist.
@@ -241,25 +250,6 @@ fn render_file(
         return render_advisory_file(catalogue, directory, file);
     };
     Ok(Some(response))
-}
-
-/// Generates the provider's metadata or its public key.
-fn render_root_file(
-    provider: &CsafProvider,
-    catalogue: &AdvisoryCatalogue<'_>,
-    base: &str,
-    path: &str,
-) -> Option<Response> {
-    match path {
-        METADATA => {
-            Some(Json(provider.build_metadata(base, &catalogue.key.fingerprint(), catalogue.ceiling)).into_response())
-        }
-        KEY => {
-            let certificate = catalogue.key.export_certificate(&format!("CSAF provider {}", provider.domain()));
-            Some(build_response("application/pgp-keys", certificate.into()))
-        }
-        _ => None,
-    }
 }
 
 /// Generates an advisory, or its hash or signature, depending on what follows `.json` in `file`.

@@ -29,7 +29,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use self::plan::{EMPTY, LakePart, MANIFEST, Manifest, ManifestPart};
-use self::render::{ParquetRenderer, RenderScope, RenderedPart};
+use self::render::{ParquetRenderer, RenderScope};
 use self::scan::{FeedScanner, short_hash};
 use self::state::LakeState;
 use crate::config::LakeContent;
@@ -66,14 +66,6 @@ pub(crate) struct LakeExporter<'a> {
 #[derive(Default)]
 pub(crate) struct ExportCache(Option<(LakeState, ReadCheckpoint)>);
 
-/// A lake that this hub may update.
-struct OpenedLake {
-    manifest: Manifest,
-    /// The manifest as the target stores it, if it has one.
-    manifest_bytes: Option<Vec<u8>>,
-    account: Arc<Account>,
-}
-
 /// A single update run. It is aborted if the policy changes.
 struct LakeUpdateRun<'a> {
     exporter: &'a LakeExporter<'a>,
@@ -90,7 +82,22 @@ impl LakeExporter<'_> {
     pub(crate) fn export_changes(&self, cache: &mut ExportCache, head: Cursor) -> Result<LakeSummary, LakeError> {
         // The cache is put back only on success, so the update after a failure starts from the manifest.
         let cached = cache.0.take();
-        let OpenedLake { manifest, manifest_bytes, account } = self.open_or_clear_lake()?;
+
+        // Read the lake's manifest, and find the account whose data it holds.
+        let versioning_check = match self.target.check_unversioned() {
+            result @ (Ok(()) | Err(LakeError::Versioned)) => result,
+            Err(error) => return Err(error),
+        };
+        let manifest_bytes = self.target.get(MANIFEST)?;
+        let (manifest, account_lookup) = self.verify_and_record_lake_owner(manifest_bytes.as_deref())?;
+        let account = match versioning_check.and(account_lookup) {
+            Ok(account) => account,
+            // A lake that can no longer be updated is emptied, so that queries see no stale rows.
+            Err(error) => {
+                self.clear_tables(manifest, manifest_bytes)?;
+                return Err(error);
+            }
+        };
 
         // The reader counts as cancelled once `request` is dropped, so keep that alive to the end.
         let request = Arc::new(());
@@ -120,25 +127,6 @@ impl LakeExporter<'_> {
         let summary = state.summarise();
         cache.0 = Some((state, checkpoint));
         Ok(summary)
-    }
-
-    /// Reads the lake's manifest, and finds the account whose data it holds.
-    fn open_or_clear_lake(&self) -> Result<OpenedLake, LakeError> {
-        let versioning_check = match self.target.check_unversioned() {
-            result @ (Ok(()) | Err(LakeError::Versioned)) => result,
-            Err(error) => return Err(error),
-        };
-        let manifest_bytes = self.target.get(MANIFEST)?;
-        let (manifest, account_lookup) = self.verify_and_record_lake_owner(manifest_bytes.as_deref())?;
-
-        match versioning_check.and(account_lookup) {
-            Ok(account) => Ok(OpenedLake { manifest, manifest_bytes, account }),
-            // A lake that can no longer be updated is emptied, so that queries see no stale rows.
-            Err(error) => {
-                self.clear_tables(manifest, manifest_bytes)?;
-                Err(error)
-            }
-        }
     }
 
     /// Checks who owns the lake. Returns the manifest updated with this hub and account, and the result of the account lookup.
@@ -237,7 +225,13 @@ impl LakeUpdateRun<'_> {
         state.delete_part_files_except(target, |_| true)?;
 
         // Work out what each part should now contain. Nothing is written yet.
-        self.rescan_changed_parts(state, changed)?;
+        let changed_hashes: Option<Vec<u32>> = changed.map(|objects| objects.iter().map(short_hash).collect());
+        for part in &mut state.parts {
+            if changed_hashes.as_ref().is_none_or(|hashes| part.may_contain_any(hashes)) {
+                self.scan_part(part, u64::MAX)?;
+            }
+        }
+
         self.append_parts(state, head)?;
 
         // Combine small parts. Their leftover files are deleted before writing, so that no row exists twice.
@@ -252,21 +246,6 @@ impl LakeUpdateRun<'_> {
             let _ = state.delete_part_files_except(target, |part| !part.is_stale);
         }
         result
-    }
-
-    /// Scans each part that may contain one of the `changed` objects, or every part if they are unknown.
-    fn rescan_changed_parts(
-        &self,
-        state: &mut LakeState,
-        changed: Option<BTreeSet<ObjectUuid>>,
-    ) -> Result<(), LakeError> {
-        let changed_hashes: Option<Vec<u32>> = changed.map(|objects| objects.iter().map(short_hash).collect());
-        for part in &mut state.parts {
-            if changed_hashes.as_ref().is_none_or(|hashes| part.may_contain_any(hashes)) {
-                self.scan_part(part, u64::MAX)?;
-            }
-        }
-        Ok(())
     }
 
     /// Splits the change feed between the last part and `head` into new parts.
@@ -296,7 +275,7 @@ impl LakeUpdateRun<'_> {
     /// A part is a range of the hub's history, with one file for each table. The manifest, the export's table of
     /// contents, records a fingerprint of each part's content; a part without one is written again.
     fn write_outdated_parts(&self, state: &mut LakeState) -> Result<(), LakeError> {
-        let LakeExporter { context, target, .. } = *self.exporter;
+        let LakeExporter { context, target, logs, stop, .. } = *self.exporter;
 
         // First remove the outdated fingerprints from the manifest: after a crash, such a file may have the old or
         // the new content.
@@ -313,7 +292,12 @@ impl LakeUpdateRun<'_> {
         // Then write each part. `scope` says whether all of its tables are outdated, or only the sightings.
         let mut last_saved = Instant::now();
         for (position, scope, after, until) in pending {
-            let rendered = self.render_part(scope, after, until)?;
+            // Hold a read permit only while rendering, because the target may be slow.
+            let rendered = {
+                let _permit = self.acquire_read_permit()?;
+                let members = self.scanner.scan(after, until, u64::MAX)?.members;
+                ParquetRenderer { scanner: &self.scanner, logs, scope, stop }.render(&members)?
+            };
             state.replace_part_files(target, position, scope, rendered)?;
 
             // Save the progress now and then, so that an interrupted export can resume.
@@ -324,14 +308,6 @@ impl LakeUpdateRun<'_> {
         }
 
         state.save_manifest(target, &context.access)
-    }
-
-    /// Renders a range of the change feed. Holds a read permit only meanwhile, because the target may be slow.
-    fn render_part(&self, scope: RenderScope, after: Cursor, until: Cursor) -> Result<RenderedPart, LakeError> {
-        let LakeExporter { logs, stop, .. } = *self.exporter;
-        let _permit = self.acquire_read_permit()?;
-        let members = self.scanner.scan(after, until, u64::MAX)?.members;
-        ParquetRenderer { scanner: &self.scanner, logs, scope, stop }.render(&members)
     }
 
     /// Waits for a permit to read one part. Fails if the update was cancelled, or if the policy or account changed.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{ObjectHandle, Reader};
@@ -54,14 +53,33 @@ impl FeedScanner<'_> {
         let mut scanned = ScannedRange { members: Vec::new(), until: after, weight: 0 };
         let mut seen = BTreeSet::new();
 
-        while scanned.until < until {
+        'pages: while scanned.until < until {
             let page = self.context.access.changes_after(scanned.until, FEED_PAGE).next_page()?;
             let page_end = if page.more { page.next.min(until) } else { until };
             let mut rows: Vec<_> = page.into_stored_versions().take_while(|(cursor, _)| *cursor <= until).collect();
             let is_truncated = truncate_to_capacity(&mut rows, weight_max.saturating_sub(scanned.weight));
 
-            if self.add_feed_page_objects(&rows, weight_max, &mut seen, &mut scanned)?.is_break() {
-                break;
+            // Load the objects in parallel, then take them in order. Holding `_prefetch` only speeds up the reads.
+            let uuids: Vec<_> = rows.iter().map(|(_, stored)| stored.object.uuid).collect();
+            let _prefetch = self.context.access.prefetch_current_versions(&uuids);
+            let results = threads::map_in_parallel(&rows, |(_, stored)| self.load_current_object(stored));
+
+            for ((cursor, stored), result) in rows.iter().zip(results) {
+                scanned.until = *cursor;
+
+                // Skip versions that are no longer current, and objects that were already counted.
+                let Some((weight, member)) = result? else { continue };
+                if !seen.insert(stored.object.uuid) {
+                    continue;
+                }
+
+                // `member` is `None` if the account may not see the object. Its weight still counts, because a policy
+                // change can make it visible.
+                scanned.weight += weight;
+                scanned.members.extend(member);
+                if scanned.weight >= weight_max {
+                    break 'pages;
+                }
             }
 
             // After a truncated page, the next one starts at the first row that was dropped.
@@ -77,41 +95,6 @@ impl FeedScanner<'_> {
             scanned.members.retain(|member| member.current.handle.stored != latest);
         }
         Ok(scanned)
-    }
-
-    /// Collects objects for one set of export files. `rows` is a page of the hub's ordered list of changes: its
-    /// objects are added to `scanned`, whose end position advances with them. Returns `Break` once their total size
-    /// (weight) reaches `weight_max`, and `Continue` if there is room for the next page.
-    fn add_feed_page_objects(
-        &self,
-        rows: &[(Cursor, ObjectHandle)],
-        weight_max: u64,
-        seen: &mut BTreeSet<ObjectUuid>,
-        scanned: &mut ScannedRange,
-    ) -> Result<ControlFlow<()>, StoreError> {
-        // Load the objects in parallel, then take them in order. Holding `_prefetch` only speeds up the reads.
-        let uuids: Vec<_> = rows.iter().map(|(_, stored)| stored.object.uuid).collect();
-        let _prefetch = self.context.access.prefetch_current_versions(&uuids);
-        let results = threads::map_in_parallel(rows, |(_, stored)| self.load_current_object(stored));
-
-        for ((cursor, stored), result) in rows.iter().zip(results) {
-            scanned.until = *cursor;
-
-            // Skip versions that are no longer current, and objects that were already counted.
-            let Some((weight, member)) = result? else { continue };
-            if !seen.insert(stored.object.uuid) {
-                continue;
-            }
-
-            // `member` is `None` if the account may not see the object. Its weight still counts, because a policy
-            // change can make it visible.
-            scanned.weight += weight;
-            scanned.members.extend(member);
-            if scanned.weight >= weight_max {
-                return Ok(ControlFlow::Break(()));
-            }
-        }
-        Ok(ControlFlow::Continue(()))
     }
 
     pub(super) fn load_sightings_with_fingerprint(

@@ -121,7 +121,11 @@ impl<'a> ObjectRowBuilder<'a> {
             let Some(attribute_marking) = markings.get(&sighting.attribute) else { continue };
             let marking = attribute_marking.merge(reporter_marking.unwrap_or(attribute_marking));
 
-            let kind = format_sighting_kind(sighting.kind);
+            let kind = match sighting.kind {
+                SightingKind::Seen => "seen",
+                SightingKind::FalsePositive => "false-positive",
+                SightingKind::Expired => "expired",
+            };
             let uuid = sighting.uuid.hyphenated();
             let attribute = sighting.attribute.hyphenated();
             let cells =
@@ -345,15 +349,6 @@ fn parse_event(member: &RebuiltMember) -> Map<String, Value> {
     event
 }
 
-/// Returns the value of a sighting's `kind` column.
-fn format_sighting_kind(kind: SightingKind) -> &'static str {
-    match kind {
-        SightingKind::Seen => "seen",
-        SightingKind::FalsePositive => "false-positive",
-        SightingKind::Expired => "expired",
-    }
-}
-
 fn text_cell(text: &str) -> Cell<'_> {
     Text(Some(text))
 }
@@ -377,20 +372,6 @@ fn encode_as_tags(marking: &Marking) -> String {
         tags.push(tag.to_owned());
     }
 
-    push_restriction_tags(marking, &mut tags);
-    for (predicate, values) in [
-        ("purpose", &marking.purposes),
-        ("lawful-basis", &marking.lawful_bases),
-        ("licence", &marking.licences),
-        ("classification", &marking.classifications),
-    ] {
-        tags.extend(values.iter().map(|value| format_tag(predicate, value)));
-    }
-    serde_json::Value::from(tags).to_string()
-}
-
-/// Adds the tags that say who may have the data, and when.
-fn push_restriction_tags(marking: &Marking, tags: &mut Vec<String>) {
     // An empty list of recipients allows nobody and gets a tag. An empty list of exclusions means nothing.
     let restrictions = [
         ("releasable-to", marking.releasable_to.as_ref().map(join_with_commas)),
@@ -409,6 +390,16 @@ fn push_restriction_tags(marking: &Marking, tags: &mut Vec<String>) {
             tags.push(format_tag(predicate, &value));
         }
     }
+
+    for (predicate, values) in [
+        ("purpose", &marking.purposes),
+        ("lawful-basis", &marking.lawful_bases),
+        ("licence", &marking.licences),
+        ("classification", &marking.classifications),
+    ] {
+        tags.extend(values.iter().map(|value| format_tag(predicate, value)));
+    }
+    serde_json::Value::from(tags).to_string()
 }
 
 fn format_tag(predicate: &str, value: &str) -> String {

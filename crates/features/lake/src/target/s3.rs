@@ -8,7 +8,7 @@ use axum::http::Method;
 use cresset_gateway::connector::parse_retry_after;
 use cresset_gateway::outbound::{EgressSettings, OutboundClient, OutboundError, OutboundResponse, read_secret};
 use rusty_s3::Credentials;
-use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
+use rusty_s3::actions::ListObjectsV2;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use url::Url;
@@ -87,7 +87,11 @@ impl LakeTarget for Bucket {
 
         // Also limit the number of pages, because pages may be empty.
         for _ in 0..LISTED_MAX / 100 {
-            let page = self.fetch_listing_page(&prefix, token.as_deref())?;
+            let continuation = token.as_deref().map(|token| ("continuation-token", token));
+            let query: Vec<_> =
+                continuation.into_iter().chain([("list-type", "2"), ("prefix", prefix.as_str())]).collect();
+            let page = ListObjectsV2::parse_response(&self.query_bucket(&query)?).map_err(|_| LakeError::NotS3)?;
+
             let relative = page.contents.iter().filter_map(|file| file.key.strip_prefix(&self.prefix));
             paths.extend(relative.map(str::to_owned));
 
@@ -116,13 +120,6 @@ impl LakeTarget for Bucket {
 impl Bucket {
     fn object_key(&self, path: &str) -> String {
         format!("{}{path}", self.prefix)
-    }
-
-    /// Fetches one page of the keys that begin with `prefix`. `token` comes from the page before it.
-    fn fetch_listing_page(&self, prefix: &str, token: Option<&str>) -> Result<ListObjectsV2Response, LakeError> {
-        let continuation = token.map(|token| ("continuation-token", token));
-        let query: Vec<_> = continuation.into_iter().chain([("list-type", "2"), ("prefix", prefix)]).collect();
-        ListObjectsV2::parse_response(&self.query_bucket(&query)?).map_err(|_| LakeError::NotS3)
     }
 
     fn query_bucket(&self, query: &[(&str, &str)]) -> Result<String, LakeError> {

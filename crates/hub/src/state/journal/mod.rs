@@ -63,13 +63,6 @@ struct DecryptedJournalEntry {
     value: Option<Vec<u8>>,
 }
 
-struct ReplayOutcome {
-    /// The items whose journal entry is up to date.
-    current: BTreeSet<String>,
-    /// Whether anything was written back.
-    is_changed: bool,
-}
-
 impl Journal {
     /// Creates the journal without reading it. Its encryption key is derived from `secret`.
     pub(crate) fn new(
@@ -93,7 +86,7 @@ impl Journal {
     /// Writes back what a restore has undone, adds what the journal lacks, and records every change from now on. Returns whether
     /// anything was written back.
     pub(crate) fn reconcile_and_observe_store(self, store: &Arc<Store>) -> Result<bool, JournalError> {
-        let ReplayOutcome { current, is_changed } = self.replay(store)?;
+        let (current, is_changed) = self.replay(store)?;
 
         // A hub must start on a full disk.
         if let Err(error) = self.add_missing_entries(store, &current) {
@@ -139,7 +132,7 @@ impl Journal {
     /// copy of such items, kept outside the database. Each change has a revision number, and an entry is written
     /// back if its number is above the database's. Returns which entries are up to date, and whether anything
     /// changed.
-    fn replay(&self, store: &Store) -> Result<ReplayOutcome, JournalError> {
+    fn replay(&self, store: &Store) -> Result<(BTreeSet<String>, bool), JournalError> {
         let revisions = load_revisions(store)?;
 
         // A database without any revisions was last used by older software without the journal. Entries from before
@@ -157,7 +150,17 @@ impl Journal {
         let mut current = BTreeSet::new();
         let mut rows = Vec::new();
         for id in self.directory.list_entry_ids()? {
-            let Some(entry) = self.load_or_discard_entry(&id, unjournaled_until)? else { continue };
+            let entry = match self.decrypt_entry(&id) {
+                Ok(entry) => entry,
+                Err(error) => {
+                    tracing::error!(%error, "skipped an unreadable journal entry; after a restore, repeat your latest operator actions");
+                    continue;
+                }
+            };
+            if entry.revision < unjournaled_until {
+                self.directory.remove(&id)?;
+                continue;
+            }
             *highest = entry.revision.max(*highest);
 
             let stored_revision = revisions.get(&entry.item).copied().unwrap_or(0);
@@ -170,25 +173,7 @@ impl Journal {
             store.cursors.change_cursors(rows)?;
             tracing::warn!("the database is older than the journal; later operator actions are in force again");
         }
-        Ok(ReplayOutcome { current, is_changed })
-    }
-
-    /// Decrypts an entry. An unreadable one is skipped, and one from before `first_revision` is deleted.
-    fn load_or_discard_entry(
-        &self,
-        id: &str,
-        first_revision: u64,
-    ) -> Result<Option<DecryptedJournalEntry>, JournalError> {
-        match self.decrypt_entry(id) {
-            Ok(entry) if entry.revision >= first_revision => return Ok(Some(entry)),
-            Ok(_) => {
-                self.directory.remove(id)?;
-            }
-            Err(error) => {
-                tracing::error!(%error, "skipped an unreadable journal entry; after a restore, repeat your latest operator actions");
-            }
-        }
-        Ok(None)
+        Ok((current, is_changed))
     }
 
     /// Writes an entry back if it is newer than the database: to its file, or into `rows`. Returns its item if the
