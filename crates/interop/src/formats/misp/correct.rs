@@ -169,18 +169,11 @@ fn find_elements<'d, 'a>(
         }
     });
     elements.retain(|(_, element)| uuid_at(element, "uuid").is_some_and(|uuid| uuids.contains(&uuid)));
-    check_one_element_per_uuid(&elements, uuids)?;
-    Ok(elements)
-}
 
-/// Checks that each UUID has one element, since a duplicate would be tagged without review. Only a proposal may share
-/// its attribute's UUID.
-fn check_one_element_per_uuid(
-    elements: &[(MispModel, &Value<'_>)],
-    uuids: &BTreeSet<ObjectUuid>,
-) -> Result<(), CorrectionError> {
+    // Check that each UUID has one element, since a duplicate would be tagged without review. Only a proposal may share
+    // its attribute's UUID.
     let mut seen = BTreeSet::new();
-    for (model, element) in elements {
+    for (model, element) in &elements {
         let is_proposal = *model == MispModel::Proposal;
         if !seen.insert((is_proposal, uuid_at(element, "uuid"))) {
             return Err(CorrectionError::NoElement);
@@ -191,7 +184,8 @@ fn check_one_element_per_uuid(
     if found_uuids.len() != uuids.len() {
         return Err(CorrectionError::NoElement);
     }
-    Ok(())
+
+    Ok(elements)
 }
 
 /// Counts elements in words, such as "the event and 2 attributes".

@@ -53,11 +53,8 @@ impl<'u> GeneralisedValues<'u> {
                 }
             }
         }
-        self.mark_generalised_fields(document)
-    }
 
-    /// Tells readers which fields are generalised, and how.
-    fn mark_generalised_fields(&self, document: &mut DocumentBuilder) -> Result<(), RebuildError> {
+        // Tell readers which fields are generalised, and how.
         for (path, form) in &self.by_path {
             add_generalised_tag(document, path, *form)?;
         }

@@ -27,7 +27,13 @@ pub(super) fn read_element_labels(
     if let Some(floor) = from_distribution.floor
         && Some(floor) > outer.floor
     {
-        warn_if_distribution_tightens_tlp(floor, combined.tlp, place, warnings);
+        // Warn if the TLP level that a distribution implies restricts more than the label would suggest.
+        let place = place.to_owned();
+        match combined.tlp {
+            Some(label) if label < floor => warnings.push(Warning::NarrowedByDistribution { place, label, floor }),
+            None if floor == Tlp::AmberStrict => warnings.push(Warning::DistributionAlone { place }),
+            _ => {}
+        }
     }
     Ok(combined)
 }
@@ -50,16 +56,6 @@ fn read_handling_from_tags(
     // Scripts also write labels under other keys, such as `tags`.
     collect_nonstandard_labels(element, &|key| !TAG_KEYS.contains(&key), &mut collector);
     Ok(collector.finish())
-}
-
-/// Warns if the TLP level that a distribution implies restricts more than the label would suggest.
-fn warn_if_distribution_tightens_tlp(floor: Tlp, label: Option<Tlp>, place: &str, warnings: &mut Vec<Warning>) {
-    let place = place.to_owned();
-    match label {
-        Some(label) if label < floor => warnings.push(Warning::NarrowedByDistribution { place, label, floor }),
-        None if floor == Tlp::AmberStrict => warnings.push(Warning::DistributionAlone { place }),
-        _ => {}
-    }
 }
 
 /// Reads restrictions from labels next to the `Event` wrapper.

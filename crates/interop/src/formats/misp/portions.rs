@@ -104,7 +104,7 @@ impl PortionPlan {
 
         // Find the element that each unit belongs to, and measure the elements.
         for (unit_index, unit) in (0..).zip(view.units().iter()) {
-            has_out_of_range_number |= contains_out_of_range_number(&unit);
+            has_out_of_range_number |= unit.attributes.iter().any(|attribute| is_out_of_range_number(&attribute.value));
             let bytes = estimate_unit_bytes(&unit);
 
             let Some((list, step)) = find_element_containing_unit(&unit, is_wrapped)? else {
@@ -119,7 +119,12 @@ impl PortionPlan {
 
         // Grow the budget, so that the repeated event-level fields are at most half of a portion.
         let portions = assign_portions(&elements.sizes, budget.max(event_bytes));
-        let placements = group_units_by_portion(placements, &portions);
+
+        // Turn each (element, unit) pair into (portion, unit), and sort to bring each portion's units together.
+        for (place, _) in &mut placements {
+            *place = portions.get(*place as usize).copied().unwrap_or_default();
+        }
+        placements.sort_unstable();
         Ok(Self { is_wrapped, event_units, placements, has_out_of_range_number })
     }
 
@@ -146,19 +151,6 @@ impl PortionPlan {
 /// Estimates the memory that a unit takes in a rebuilt document.
 fn estimate_unit_bytes(unit: &Unit) -> usize {
     unit.attributes.iter().map(|attribute| VALUE_BYTES + attribute.value.len()).sum()
-}
-
-fn contains_out_of_range_number(unit: &Unit) -> bool {
-    unit.attributes.iter().any(|attribute| is_out_of_range_number(&attribute.value))
-}
-
-/// Turns each (element, unit) pair into (portion, unit), and sorts to bring each portion's units together.
-fn group_units_by_portion(mut placements: Vec<(u32, u32)>, portion_by_element: &[u32]) -> Vec<(u32, u32)> {
-    for (place, _) in &mut placements {
-        *place = portion_by_element.get(*place as usize).copied().unwrap_or_default();
-    }
-    placements.sort_unstable();
-    placements
 }
 
 /// The portion of each element. Lists follow each other, and elements of one stay in their order.

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::Value;
 
-use super::served::{Fields, derive_v8_uuid, is_true, uuid_of};
+use super::served::{Fields, derive_v8_uuid, is_true, text_field, uuid_of};
 use crate::values::observable::plain_value;
 
 /// The comment at the top of a rule file.
@@ -27,9 +27,9 @@ pub fn suricata_rules(event: &Fields, attribute: &Fields) -> Option<String> {
     let signatures = build_signatures(text("type"), &value)?;
     let uuid = uuid_of(attribute)?;
 
-    let level = event.get("threat_level_id").and_then(Value::as_str).and_then(|level| level.parse::<u8>().ok());
+    let level = text_field(event, "threat_level_id").parse::<u8>().ok();
     let priority = level.filter(|level| (1..=4).contains(level)).unwrap_or(4);
-    let number: u64 = event.get("id").and_then(Value::as_str).and_then(|id| id.parse().ok()).unwrap_or_default();
+    let number: u64 = text_field(event, "id").parse().unwrap_or_default();
     let event = uuid_of(event)?.hyphenated();
     let attribute = uuid.hyphenated();
     let details = format!("priority:{priority}; metadata:misp_event {event}, misp_attribute {attribute}; ");

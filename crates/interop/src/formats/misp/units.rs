@@ -99,7 +99,14 @@ impl EventSplitter {
 
         // An element's marking can depend on other elements, so find attack targets and referenced elements first.
         self.identity = identity;
-        self.index_targets_and_referenced_labels(event, &labels)?;
+        self.attack_targets = AttackTargets::from_event(event);
+        let context = ListContext {
+            element: event,
+            labels: &labels,
+            attack_targets: &self.attack_targets,
+            event: Some(&self.identity),
+        };
+        self.referenced = ReferencedLabels::from_event(&context)?;
 
         // The first unit, the container, takes the event's own fields. Adding them descends into all nested elements.
         let marking = labels.to_marking()?;
@@ -112,19 +119,6 @@ impl EventSplitter {
             self.add_fields(&element)?;
         }
         Ok(marking)
-    }
-
-    /// Finds the event's attack targets, and the labels of the elements that others refer to.
-    fn index_targets_and_referenced_labels(
-        &mut self,
-        event: &Value<'_>,
-        labels: &StatedHandling,
-    ) -> Result<(), ParseError> {
-        self.attack_targets = AttackTargets::from_event(event);
-        let context =
-            ListContext { element: event, labels, attack_targets: &self.attack_targets, event: Some(&self.identity) };
-        self.referenced = ReferencedLabels::from_event(&context)?;
-        Ok(())
     }
 
     /// Adds the wrapped event. Anything next to it is not part of MISP's format.

@@ -158,11 +158,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
             objects.push_str(text);
         }
 
-        self.wrap_objects_in_original_shape(objects, added)
-    }
-
-    /// Puts comma-separated objects into the shape in which the document was submitted. Only a bundle gets `added`.
-    fn wrap_objects_in_original_shape(&self, mut objects: String, added: Option<&str>) -> String {
+        // Restore the shape in which the document was submitted. Only a bundle gets `added`.
         match self.shape {
             DocumentShape::Object => objects,
             DocumentShape::List => format!("[{objects}]"),

@@ -146,19 +146,15 @@ impl StixFormat {
 
             // Tighten the objects that inherit a TLP, tell the publisher, and then tighten whatever refers to them.
             apply_inherited_tlp(&mut object.units, &analysis);
-            add_inheritance_warnings(warnings, &analysis);
+            let is_new = |warning: &&Warning| {
+                matches!(warning, Warning::NamedByRestricted { .. }) && !warnings.contains(warning)
+            };
+            let new_warnings: Vec<Warning> = analysis.warnings.iter().filter(is_new).cloned().collect();
+            warnings.extend(new_warnings);
             propagate_restrictions(&mut object.units, outside, &analysis)?;
         }
         Ok(())
     }
-}
-
-/// Adds the new warnings about objects that restricted ones refer to.
-fn add_inheritance_warnings(warnings: &mut Vec<Warning>, analysis: &MarkingAnalysis<'_>) {
-    let is_new =
-        |warning: &&Warning| matches!(warning, Warning::NamedByRestricted { .. }) && !warnings.contains(warning);
-    let new_warnings: Vec<Warning> = analysis.warnings.iter().filter(is_new).cloned().collect();
-    warnings.extend(new_warnings);
 }
 
 /// Raises the TLP of each object that inherits AMBER or stricter from the objects that refer to it.

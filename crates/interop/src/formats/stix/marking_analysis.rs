@@ -67,7 +67,21 @@ impl<'a> MarkingAnalysis<'a> {
         );
 
         // Then work out what follows from the references between the objects.
-        let mut analysis = Self::from_objects(analyser.objects, own, unreadable, warnings);
+        let mut by_id = HashMap::<_, Vec<_>>::new();
+        for (position, object) in analyser.objects.iter().enumerate() {
+            by_id.entry(object.id.clone()).or_default().push(position);
+        }
+
+        let mut analysis = Self {
+            objects: analyser.objects,
+            own,
+            by_id,
+            creators: BTreeMap::new(),
+            widest: Marking::unlabelled(),
+            strictest: Marking::unlabelled(),
+            unreadable,
+            warnings,
+        };
         analysis.propagate_markings(outside, &mut analyser.markings)?;
 
         // A marking definition must reach everybody who gets an object that uses it. Likewise, record for each
@@ -79,30 +93,6 @@ impl<'a> MarkingAnalysis<'a> {
         // Finally, flag the objects that identify a victim or may describe a person.
         analysis.mark_victims_and_unexplained_persons(&analyser.mentions);
         Ok(analysis)
-    }
-
-    /// Indexes the objects by id. The first `own` of them are the document's.
-    fn from_objects(
-        objects: Vec<ObjectAnalysis<'a>>,
-        own: usize,
-        unreadable: BTreeSet<String>,
-        warnings: Vec<Warning>,
-    ) -> Self {
-        let mut by_id = HashMap::<_, Vec<_>>::new();
-        for (position, object) in objects.iter().enumerate() {
-            by_id.entry(object.id.clone()).or_default().push(position);
-        }
-
-        Self {
-            objects,
-            own,
-            by_id,
-            creators: BTreeMap::new(),
-            widest: Marking::unlabelled(),
-            strictest: Marking::unlabelled(),
-            unreadable,
-            warnings,
-        }
     }
 
     /// Passes markings along references, and between the versions of each object.
@@ -122,7 +112,7 @@ impl<'a> MarkingAnalysis<'a> {
 
         self.apply_imposed_markings();
         self.relax_unlabelled_skipped_objects(outside);
-        versions.propagate_markings(&mut self.objects, |object| &mut object.marking);
+        versions.propagate_markings(&mut self.objects);
         self.record_pap_amber_from_outside();
         Ok(())
     }
@@ -250,34 +240,26 @@ impl<'a> MarkingAnalysis<'a> {
                 continue;
             }
 
-            let node = Self::build_inheritance_node(object, markings)?;
+            // Another owner's object can restrict ours, but never label them.
+            let stated = if object.is_foreign {
+                markings.intern(&keep_only_restrictions(&object.stated))?.0
+            } else {
+                object.stated.clone()
+            };
+            let node = InheritanceNode {
+                type_name: object.type_name(),
+                stated,
+                is_foreign: object.is_foreign,
+                has_own_label: object.has_own_label,
+                is_personal: object.is_personal,
+                imposed: object.imposed.as_ref().and_then(restricting_tlp),
+            };
 
             // References to unknown ids are left out.
             let links = object.links.iter().filter_map(|link| Some((find_vertex(&link.target)?, link)));
             graph.add_version(versions.vertex_index(position), versions.current_position(position), node, links);
         }
         Ok(graph)
-    }
-
-    /// Collects what the inheritance of markings needs to know about an object.
-    fn build_inheritance_node<'o>(
-        object: &'o ObjectAnalysis<'a>,
-        markings: &mut StatedMarkingCache,
-    ) -> Result<InheritanceNode<'o>, ParseError> {
-        // Another owner's object can restrict ours, but never label them.
-        let stated = if object.is_foreign {
-            markings.intern(&keep_only_restrictions(&object.stated))?.0
-        } else {
-            object.stated.clone()
-        };
-        Ok(InheritanceNode {
-            type_name: object.type_name(),
-            stated,
-            is_foreign: object.is_foreign,
-            has_own_label: object.has_own_label,
-            is_personal: object.is_personal,
-            imposed: object.imposed.as_ref().and_then(restricting_tlp),
-        })
     }
 
     /// Applies imposed markings. Skips unlabelled definitions, and uses only the identifier role of a default marking.
@@ -418,19 +400,15 @@ impl VersionGroups {
         let current = history.first().and_then(|group| group.first()).copied().unwrap_or_default();
         for (age, group) in history.iter().enumerate() {
             for &position in group {
-                self.record_version_status(position, current, age > 0);
+                if let Some(slot) = self.current_positions.get_mut(position) {
+                    *slot = current;
+                }
+                if let Some(slot) = self.is_replaced.get_mut(position) {
+                    *slot = age > 0;
+                }
             }
         }
         self.histories.push(history);
-    }
-
-    fn record_version_status(&mut self, position: usize, current: usize, is_replaced: bool) {
-        if let Some(slot) = self.current_positions.get_mut(position) {
-            *slot = current;
-        }
-        if let Some(slot) = self.is_replaced.get_mut(position) {
-            *slot = is_replaced;
-        }
     }
 
     /// The position that represents the current versions of an object's id.
@@ -445,16 +423,16 @@ impl VersionGroups {
     }
 
     /// Makes each version as strict as all current versions, and as all versions that are not older.
-    pub(super) fn propagate_markings<T>(&self, objects: &mut [T], marking: impl Fn(&mut T) -> &mut Marking) {
+    fn propagate_markings(&self, objects: &mut [ObjectAnalysis<'_>]) {
         for history in &self.histories {
             let mut all: Option<Marking> = None;
             for group in history {
-                for own in group.iter().filter_map(|at| Some(marking(objects.get_mut(*at)?).clone())) {
+                for own in group.iter().filter_map(|at| Some(objects.get(*at)?.marking.clone())) {
                     all = Some(all.map_or_else(|| own.clone(), |all| merge_strictest(&all, &own)));
                 }
                 for at in group {
                     if let Some((object, all)) = objects.get_mut(*at).zip(all.as_ref()) {
-                        *marking(object) = all.clone();
+                        object.marking = all.clone();
                     }
                 }
             }

@@ -132,7 +132,12 @@ fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>
         Some(kind) => try_collect_content_labels(definition, &kind, &name, &mut labels),
         None => false,
     };
-    let are_extensions_understood = try_collect_all_extension_labels(definition, &mut labels);
+
+    // Read every extension but OpenCTI's. This stays `None` if there is none.
+    let mut are_extensions_understood = None;
+    for (key, extension) in iter_properties(definition.get("extensions")).filter(|(key, _)| *key != OPENCTI_EXTENSION) {
+        *are_extensions_understood.get_or_insert(true) &= try_collect_extension_labels(key, extension, &mut labels);
+    }
 
     // If there are extensions, all must be understood; otherwise the content or the id must be. An unknown definition
     // could mean anything, so the objects that use it wait for a person's review.
@@ -161,15 +166,6 @@ fn collect_opencti_label(definition: &Value<'_>, labels: &mut LabelCollector<'_>
         Some(label) => labels.add_label_or_terms(&label),
         None => labels.hold_as_malformed(OPENCTI_LABEL),
     }
-}
-
-/// Reads every extension but OpenCTI's. Returns whether all are understood, or `None` if there is none.
-fn try_collect_all_extension_labels(definition: &Value<'_>, labels: &mut LabelCollector<'_>) -> Option<bool> {
-    let mut are_understood = None;
-    for (key, extension) in iter_properties(definition.get("extensions")).filter(|(key, _)| *key != OPENCTI_EXTENSION) {
-        *are_understood.get_or_insert(true) &= try_collect_extension_labels(key, extension, labels);
-    }
-    are_understood
 }
 
 /// Reads `definition` according to its type, and returns whether it was understood. OpenCTI's streams have only the name.

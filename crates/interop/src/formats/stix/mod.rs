@@ -98,24 +98,16 @@ pub(crate) fn read_document_markings(document: &Value<'_>) -> Result<MarkedDocum
         } else {
             result.elements.push(MarkedElement { name: name.clone(), marking: whole });
         }
-        add_marked_properties(&mut result.elements, &name, &markings)?;
+
+        // Each property with a granular marking is an element too.
+        for selector in markings.parts.keys().filter(|selector| !selector.is_empty()) {
+            let name = format!("{name} {}", escape_for_display(&object_markings::format_selector(selector)));
+            result.elements.push(MarkedElement { name, marking: markings.marking_at(selector)? });
+        }
     }
 
     result.warnings = warnings;
     Ok(result)
-}
-
-/// Adds an element for each property of the object `name` that has a granular marking.
-fn add_marked_properties(
-    elements: &mut Vec<MarkedElement>,
-    name: &str,
-    markings: &ObjectMarkings,
-) -> Result<(), ParseError> {
-    for selector in markings.parts.keys().filter(|selector| !selector.is_empty()) {
-        let name = format!("{name} {}", escape_for_display(&object_markings::format_selector(selector)));
-        elements.push(MarkedElement { name, marking: markings.marking_at(selector)? });
-    }
-    Ok(())
 }
 
 fn extract_stix_objects<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseError> {

@@ -111,16 +111,6 @@ struct ObjectContext<'c> {
     imposed: Option<&'c Marking>,
 }
 
-/// What an object and its bundle state about its handling, before anything is inherited.
-struct OwnHandling {
-    whole: StatedHandling,
-    /// The markings of the properties that can be withheld by themselves.
-    parts: BTreeMap<Selector, Marking>,
-    is_labelled: bool,
-    /// Whose data this is, according to its labels.
-    role: Option<IdentifierRole>,
-}
-
 pub(super) struct ObjectAnalyser<'a> {
     pub(super) definitions: MarkingDefinitions,
     pub(super) markings: StatedMarkingCache,
@@ -232,8 +222,28 @@ impl<'a> ObjectAnalyser<'a> {
         let ObjectContext { bundle_labels, has_publisher_label, is_foreign, imposed } = *context;
         let id = object.text_at("id").unwrap_or_default();
         let type_name = object.text_at("type").unwrap_or_default();
-        let OwnHandling { whole, parts, is_labelled, role } =
-            self.resolve_own_handling(object, &id, &type_name, bundle_labels)?;
+
+        // Combine the object's own labels, the bundle's, and those of the properties that it cannot do without.
+        let explicit =
+            ObjectMarkings::from_object(object, &escape_for_display(&id), &mut self.definitions, &mut self.warnings);
+        self.warnings.truncate(WARNINGS_MAX);
+
+        let mut whole = explicit.whole.merge(bundle_labels);
+
+        // Without a TLP label, a TLP written in the object's texts is the minimum for any label added later.
+        if whole.tlp.is_none() {
+            whole.floor = whole.floor.max(find_tlp_in_texts(object));
+        }
+
+        let is_labelled = whole.tlp.is_some() || whole.held.is_some();
+        let parts = self.apply_granular_markings(&type_name, explicit.parts, &mut whole)?;
+
+        // Only the roles above `Attacker`, such as a victim, need protection.
+        let role = read_role_from_labels(object);
+        if role > Some(IdentifierRole::Attacker) {
+            whole.role = whole.role.max(role);
+        }
+
         let (stated, marking) = self.markings.intern(&whole)?;
 
         // Record what later steps need to pass markings between objects, and to protect people and victims.
@@ -268,30 +278,6 @@ impl<'a> ObjectAnalyser<'a> {
         Ok(())
     }
 
-    /// Combines an object's own labels, the bundle's, and those of the properties that it cannot do without.
-    fn resolve_own_handling(
-        &mut self,
-        object: &Value<'a>,
-        id: &str,
-        type_name: &str,
-        bundle_labels: &StatedHandling,
-    ) -> Result<OwnHandling, ParseError> {
-        let explicit =
-            ObjectMarkings::from_object(object, &escape_for_display(id), &mut self.definitions, &mut self.warnings);
-        self.warnings.truncate(WARNINGS_MAX);
-
-        let mut whole = raise_minimum_tlp_from_texts(explicit.whole.merge(bundle_labels), object);
-        let is_labelled = whole.tlp.is_some() || whole.held.is_some();
-        let parts = self.apply_granular_markings(type_name, explicit.parts, &mut whole)?;
-
-        // Only the roles above `Attacker`, such as a victim, need protection.
-        let role = read_role_from_labels(object);
-        if role > Some(IdentifierRole::Attacker) {
-            whole.role = whole.role.max(role);
-        }
-        Ok(OwnHandling { whole, parts, is_labelled, role })
-    }
-
     /// Returns the markings of the properties that can be withheld by themselves. Any other granular marking is merged into `whole`.
     fn apply_granular_markings(
         &mut self,
@@ -302,7 +288,11 @@ impl<'a> ObjectAnalyser<'a> {
         let mut parts = BTreeMap::new();
         for (selector, part) in granular {
             if can_withhold_selected_property(type_name, &selector) {
-                parts.insert(selector, self.intern_property_marking(part)?);
+                // This only adds to the object's marking, so the strict defaults for unlabelled objects must not apply.
+                let limits =
+                    StatedHandling { tlp: part.tlp.or(Some(Tlp::Clear)), pap: part.pap.or(Some(Pap::Clear)), ..part };
+                let (_, marking) = self.markings.intern(&limits)?;
+                parts.insert(selector, marking);
             } else if selector.is_empty() {
                 *whole = whole.merge(&part);
             } else {
@@ -317,22 +307,6 @@ impl<'a> ObjectAnalyser<'a> {
         }
         Ok(parts)
     }
-
-    /// Builds the marking of a property that can be withheld by itself.
-    fn intern_property_marking(&mut self, part: StatedHandling) -> Result<Marking, ParseError> {
-        // It only adds to the object's marking, so the strict defaults for unlabelled objects must not apply.
-        let limits = StatedHandling { tlp: part.tlp.or(Some(Tlp::Clear)), pap: part.pap.or(Some(Pap::Clear)), ..part };
-        let (_, marking) = self.markings.intern(&limits)?;
-        Ok(marking)
-    }
-}
-
-/// Without a TLP label, a TLP written in the object's texts is the minimum for any label added later.
-fn raise_minimum_tlp_from_texts(mut stated: StatedHandling, object: &Value<'_>) -> StatedHandling {
-    if stated.tlp.is_none() {
-        stated.floor = stated.floor.max(find_tlp_in_texts(object));
-    }
-    stated
 }
 
 /// Whether an object would identify a victim if it were targeted. A sector or a country identifies nobody.

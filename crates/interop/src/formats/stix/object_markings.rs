@@ -36,14 +36,23 @@ impl ObjectMarkings {
         // Some producers also put markings into extensions and custom properties.
         let mut nested_reader = NestedMarkingReader { definitions, warnings, name, found: BTreeMap::new() };
         nested_reader.collect_nested_markings(object);
-        let nested_for_object = nested_reader.merge_into_parts(&mut parts);
+        let nested_for_object = nested_reader.found.remove(&Selector::new()).unwrap_or_default();
+        for (selector, stated) in nested_reader.found {
+            let part = parts.entry(selector).or_default();
+            *part = part.merge(&stated);
+        }
 
         // The marking of the whole object comes from its marking references, and from tags in `labels`.
         let mut collector = LabelCollector::new(name, warnings);
         for stated in referenced.as_deref().unwrap_or_default() {
             collector.merge_handling(stated);
         }
-        collect_label_tags(object, &mut collector);
+        if let Some(list) = object.get("labels") {
+            match parse_string_array(list) {
+                Some(labels) => labels.iter().for_each(|label| collector.add_tag(label)),
+                None => collector.hold_as_malformed("labels"),
+            }
+        }
 
         // A list that could not be read may hide any restriction.
         if referenced.is_none() {
@@ -84,15 +93,6 @@ fn group_by_selector(
     parts
 }
 
-/// Reads the tags in an object's `labels`. A malformed list holds the object for review.
-fn collect_label_tags(object: &Value<'_>, collector: &mut LabelCollector<'_>) {
-    let Some(list) = object.get("labels") else { return };
-    match parse_string_array(list) {
-        Some(labels) => labels.iter().for_each(|label| collector.add_tag(label)),
-        None => collector.hold_as_malformed("labels"),
-    }
-}
-
 /// Resolves `object_marking_refs`; `None` if it is not a list of ids.
 fn resolve_marking_refs(
     object: &Value<'_>,
@@ -122,24 +122,15 @@ fn resolve_granular_markings(
             return None;
         }
 
-        let stated = resolve_granular_entry(&marking, definitions, warnings)?;
+        let stated = match marking.get("marking_ref") {
+            Some(id) => definitions.resolve_and_track_unreadable(&id.text()?, warnings),
+            // An entry that only states a language restricts nothing.
+            None if marking.get("lang").is_some() => StatedHandling::default(),
+            None => return None,
+        };
         selected.extend(selectors.into_iter().map(|selector| (stated.clone(), selector)));
     }
     Some(selected)
-}
-
-/// Returns the restrictions of one entry of `granular_markings`, or `None` if it is malformed.
-fn resolve_granular_entry(
-    entry: &Value<'_>,
-    definitions: &mut MarkingDefinitions,
-    warnings: &mut Vec<Warning>,
-) -> Option<StatedHandling> {
-    match entry.get("marking_ref") {
-        Some(id) => Some(definitions.resolve_and_track_unreadable(&id.text()?, warnings)),
-        // An entry that only states a language restricts nothing.
-        None if entry.get("lang").is_some() => Some(StatedHandling::default()),
-        None => None,
-    }
 }
 
 /// Maximum number of selectors per object. Each lookup scans the properties, so the cost could otherwise be quadratic.
@@ -222,16 +213,6 @@ impl NestedMarkingReader<'_> {
     fn merge_handling_at_scope(&mut self, scope: &[Step], stated: &StatedHandling) {
         let known = self.found.entry(scope.to_vec()).or_default();
         *known = known.merge(stated);
-    }
-
-    /// Merges the markings found for single properties into `parts`, and returns that for the whole object.
-    fn merge_into_parts(mut self, parts: &mut BTreeMap<Selector, StatedHandling>) -> StatedHandling {
-        let whole = self.found.remove(&Selector::new()).unwrap_or_default();
-        for (selector, stated) in self.found {
-            let part = parts.entry(selector).or_default();
-            *part = part.merge(&stated);
-        }
-        whole
     }
 }
 

@@ -77,12 +77,9 @@ pub(crate) fn rebuild_and_visit_valid_objects(
         visit(&json::parse(definition.as_bytes()).map_err(RebuildError::Value)?, marking);
     }
 
-    Ok(invalid_counts.into_iter().map(|(type_name, count)| describe_invalid_objects(&type_name, count)).collect())
-}
-
-/// Reports that `count` objects of a type are left out.
-fn describe_invalid_objects(type_name: &str, count: usize) -> Loss {
-    Loss { what: format!("`{type_name}` ({count}): a required property is withheld") }
+    let describe =
+        |(type_name, count)| Loss { what: format!("`{type_name}` ({count}): a required property is withheld") };
+    Ok(invalid_counts.into_iter().map(describe).collect())
 }
 
 /// Returns whether an object can be served. If not, it is counted under its type.
@@ -102,7 +99,7 @@ fn validate_or_count_loss(object: &Value<'_>, invalid_counts: &mut BTreeMap<Stri
 /// Rebuilds the document of a view. A complete copy is identical to what was published.
 pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     let mut objects = String::new();
-    let mut count = 0;
+    let mut count = 0_usize;
     let mut push = |object: &str| {
         objects.extend([if count == 0 { "" } else { "," }, object]);
         count += 1;
@@ -118,15 +115,7 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         rebuild_and_visit_valid_objects(view, DefaultTlpMode::Implied, |object, _| push(object.raw))?;
     }
 
-    wrap_objects_in_published_shape(view, objects, count)
-}
-
-/// Gives `count` comma-separated objects the shape in which their document was published, if their number allows it.
-fn wrap_objects_in_published_shape(
-    view: &VerifiedView,
-    objects: String,
-    count: usize,
-) -> Result<Vec<u8>, RebuildError> {
+    // Give the objects the shape in which their document was published, if their number allows it.
     let container = view.units().of_kind(UnitKind::Container).next();
     let has_shape = |shape: DocumentShape| container.as_ref().is_some_and(|unit| unit.type_name == shape.name());
     if count == 1 && has_shape(DocumentShape::Object) {
@@ -207,7 +196,18 @@ fn repair_and_relabel_object(
     if needs_label && let Some(references) = tighten_marking_refs(object, &type_name, marking, &granular) {
         changes.push(("object_marking_refs", Some(references)));
     }
-    apply_changes(object, changes)
+
+    if changes.is_empty() {
+        return None;
+    }
+    let mut editor = ObjectEditor::from_object(object);
+    for (key, value) in changes {
+        match value {
+            Some(value) => editor.set(key, value),
+            None => editor.remove(key),
+        }
+    }
+    Some(editor.finish())
 }
 
 /// A key with its new JSON, or with `None` to remove it.
@@ -238,21 +238,6 @@ fn repair_granular_markings(object: &Value<'_>, list: &Value<'_>, granular: &mut
         entries.push(entry);
     }
     if entries.is_empty() { None } else { Some(format!("[{}]", entries.join(","))) }
-}
-
-/// Returns the changed object, or `None` if there are no changes.
-fn apply_changes(object: &Value<'_>, changes: Vec<PropertyChange>) -> Option<String> {
-    if changes.is_empty() {
-        return None;
-    }
-    let mut editor = ObjectEditor::from_object(object);
-    for (key, value) in changes {
-        match value {
-            Some(value) => editor.set(key, value),
-            None => editor.remove(key),
-        }
-    }
-    Some(editor.finish())
 }
 
 /// Whether an object lacks the property `key`, although STIX requires it. Malware needs a name only if it is a family.

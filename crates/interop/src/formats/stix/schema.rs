@@ -135,7 +135,7 @@ fn property_roles(unit: &Unit, property: &str, field: &Attribute) -> FieldRoles 
         "abstract" | "explanation" | "objective" | "goals" | "contents" | "body" => prose,
         "authors" | "contact_information" => FieldRoles::ATTRIBUTION | FieldRoles::PROSE,
         "external_references" => {
-            FieldRoles::ATTRIBUTION | FieldRoles::FREE_TEXT.when(has_last_key(field, "description"))
+            FieldRoles::ATTRIBUTION | FieldRoles::FREE_TEXT.when(keys(field).next_back() == Some("description"))
         }
 
         "first_seen" | "first_observed" | "start_time" => FieldRoles::TIME | FieldRoles::VOCABULARY,
@@ -179,10 +179,6 @@ const VOCABULARIES: [&str; 31] = [
     "valid_from", "valid_until", "version",
 ];
 
-fn has_last_key(field: &Attribute, key: &str) -> bool {
-    keys(field).next_back() == Some(key)
-}
-
 const CUSTOM_PREFIX: &str = "x_";
 const EXTENSIONS: &str = "extensions";
 const TOP_LEVEL_EXTENSION: &str = "\"toplevel-property-extension\"";
@@ -217,22 +213,19 @@ const OF_OBSERVABLES: &[&str] = &[
 /// in them.
 pub(super) fn unknown_field_positions(unit: &Unit) -> Vec<usize> {
     let type_name = unit.type_name.as_str();
-    let is_standard = is_standard_type(type_name);
+    let is_standard = is_domain_object(type_name) || is_observable(type_name);
 
     // A custom type has only custom properties, so its label covers them. The same applies to definitions.
     let is_custom_type = !is_standard && (unit.kind == UnitKind::Object || type_name.ends_with("-definition"));
-    let declares_properties =
-        || unit.attributes.iter().any(|field| field.value == TOP_LEVEL_EXTENSION && is_extension(field));
+    let declares_properties = || {
+        unit.attributes.iter().any(|field| field.value == TOP_LEVEL_EXTENSION && keys(field).nth(1) == Some(EXTENSIONS))
+    };
     if unit.marking.tlp == Tlp::Clear || is_custom_type || type_name == REFERENCE || declares_properties() {
         return Vec::new();
     }
 
     let fields = unit.attributes.iter().enumerate();
     fields.filter(|(_, field)| is_unknown_field(unit, field, is_standard)).map(|(position, _)| position).collect()
-}
-
-fn is_standard_type(type_name: &str) -> bool {
-    is_domain_object(type_name) || is_observable(type_name)
 }
 
 fn is_unknown_field(unit: &Unit, field: &Attribute, has_standard_type: bool) -> bool {
@@ -251,10 +244,6 @@ fn is_unknown_field(unit: &Unit, field: &Attribute, has_standard_type: bool) -> 
         (Some(key), _) => unit.kind != UnitKind::Container && !has_known_prefix(key),
         (None, _) => false,
     }
-}
-
-fn is_extension(field: &Attribute) -> bool {
-    keys(field).nth(1) == Some(EXTENSIONS)
 }
 
 /// Whether the path has an unknown `x_` key at any depth, outside extensions and well-known properties.

@@ -78,7 +78,11 @@ fn field_marks_pap_amber(field: &Attribute) -> bool {
 
 /// Whether a definition names PAP:AMBER in any form, or has the permitted actions of an IEP policy.
 fn names_pap_amber(definition: &Unit) -> bool {
-    let is_about_pap = is_about_pap(definition);
+    // Whether a definition has `pap` as its type or as a key.
+    let is_pap =
+        |name: &str| name.trim_matches('"').rsplit('_').next().is_some_and(|word| word.eq_ignore_ascii_case("pap"));
+    let is_about_pap = definition.attributes.iter().any(|field| is_pap(&field.value) || keys(field).any(is_pap));
+
     definition.attributes.iter().any(|field| {
         let key = keys(field).next_back().unwrap_or_default();
         let text = serde_json::from_str::<String>(&field.value).unwrap_or_default();
@@ -87,11 +91,4 @@ fn names_pap_amber(definition: &Unit) -> bool {
             || matches!(Label::from_tag(&text), Label::Iep { field: "permitted_actions", .. })
             || Label::find_non_tlp_tags(&text).contains(&Pap::Amber.label())
     })
-}
-
-/// Whether a definition has `pap` as its type or as a key.
-fn is_about_pap(definition: &Unit) -> bool {
-    let is_pap =
-        |name: &str| name.trim_matches('"').rsplit('_').next().is_some_and(|word| word.eq_ignore_ascii_case("pap"));
-    definition.attributes.iter().any(|field| is_pap(&field.value) || keys(field).any(is_pap))
 }

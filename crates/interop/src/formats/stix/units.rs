@@ -136,13 +136,6 @@ struct TitleCandidate {
     position: usize,
 }
 
-impl TitleCandidate {
-    fn new(type_name: &str, name_tlp: Tlp, position: usize) -> Self {
-        let type_rank = TITLED.iter().position(|types| types.contains(&type_name)).unwrap_or(TITLED.len());
-        Self { name_tlp, is_identity: type_name == "identity", type_rank, position }
-    }
-}
-
 impl DocumentMetadata {
     /// Chooses a title and a creator for a STIX document, since a bundle states neither, and finds the newest
     /// version of each of its objects. The title is the name of the most suitable object, and is recorded as that
@@ -158,7 +151,10 @@ impl DocumentMetadata {
             if analysis.creators.contains_key(&facts.id) {
                 creator_name.get_or_insert((name, name_marking));
             } else if !facts.is_marking_or_extension_definition() && facts.marking.identifier_role.is_none() {
-                let candidate = TitleCandidate::new(facts.type_name(), name_marking.tlp, position);
+                let type_name = facts.type_name();
+                let type_rank = TITLED.iter().position(|types| types.contains(&type_name)).unwrap_or(TITLED.len());
+                let is_identity = type_name == "identity";
+                let candidate = TitleCandidate { name_tlp: name_marking.tlp, is_identity, type_rank, position };
                 if best_title.is_none_or(|best| candidate < best) {
                     best_title = Some(candidate);
                 }
@@ -275,9 +271,14 @@ impl StixSplitRule<'_, '_> {
                 .clone();
 
             // `to_ids` says whether detection systems should act on the value. The object's times and name are
-            // copied too, unless they are more restricted than the value.
+            // copied too, unless they are more restricted than the value, or only repeat it.
             let mut fields = vec![("value", quote_json_string(&value)), ("to_ids", to_detect.to_string())];
-            append_copied_properties(&mut fields, &copies, &value, &marking);
+            for copy in &copies {
+                let repeats_value = copy.key == "comment" && copy.json.contains(&value);
+                if !repeats_value && marking.at_least_as_strict_as(&copy.marking) {
+                    fields.push((copy.key, copy.json.to_owned()));
+                }
+            }
 
             // A message's recipient is rarely the attacker, and an observed mailbox could belong to anybody.
             let is_observed_mailbox = facts.type_name() == "observed-data" && type_name == "email";
@@ -320,7 +321,10 @@ impl StixSplitRule<'_, '_> {
         match path_in_object {
             // A label becomes a tag.
             [Step::Key("labels"), Step::Index(_)] if !self.analysis.creators.contains_key(&facts.id) => {
-                Some(UnitSpec::new(UnitKind::Tag, self.choose_label_type(position, facts), marking()))
+                // The labels of the report that gives the document its title tag the whole document.
+                let gives_title = self.metadata.is_some_and(|metadata| metadata.title == Some(position));
+                let type_name = if gives_title && facts.type_name() == "report" { OBJECT_LABEL } else { LABEL };
+                Some(UnitSpec::new(UnitKind::Tag, type_name, marking()))
             }
 
             // An entry names the properties that it marks, so it is as restricted as they are.
@@ -342,12 +346,6 @@ impl StixSplitRule<'_, '_> {
         }
     }
 
-    /// The labels of the report that gives the document its title tag the whole document.
-    fn choose_label_type(&self, position: usize, facts: &ObjectAnalysis<'_>) -> &'static str {
-        let gives_title = self.metadata.is_some_and(|metadata| metadata.title == Some(position));
-        if gives_title && facts.type_name() == "report" { OBJECT_LABEL } else { LABEL }
-    }
-
     fn build_property_spec(&self, facts: &ObjectAnalysis<'_>, marking: Marking) -> UnitSpec {
         let is_creator = self.analysis.creators.contains_key(&facts.id);
         UnitSpec::new(UnitKind::Other, if is_creator { CREATOR_PROPERTY } else { PROPERTY }, marking)
@@ -360,21 +358,6 @@ struct CopiedProperty<'a> {
     key: &'static str,
     json: &'a str,
     marking: Marking,
-}
-
-/// Copies the object's times and name to a value's fields, unless they are more restricted or only repeat it.
-fn append_copied_properties(
-    fields: &mut Vec<(&'static str, String)>,
-    copies: &[CopiedProperty<'_>],
-    value: &str,
-    marking: &Marking,
-) {
-    for copy in copies {
-        let repeats_value = copy.key == "comment" && copy.json.contains(value);
-        if !repeats_value && marking.at_least_as_strict_as(&copy.marking) {
-            fields.push((copy.key, copy.json.to_owned()));
-        }
-    }
 }
 
 fn collect_copied_properties<'a>(facts: &ObjectAnalysis<'_>, object: &Value<'a>) -> Vec<CopiedProperty<'a>> {

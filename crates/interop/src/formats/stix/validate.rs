@@ -149,13 +149,13 @@ pub(super) fn validate_and_count_values(object: &Value<'_>) -> Result<usize, Inv
         Some(_) => return Err(InvalidStixObject::Version),
     };
     check_required_properties(object, &type_name, is_2_1)?;
-    check_times(object)?;
+    check_times(object, &type_name)?;
 
-    if type_name == "indicator" { count_pattern_values(object) } else { Ok(0) }
-}
+    if type_name != "indicator" {
+        return Ok(0);
+    }
 
-/// Parses an indicator's pattern and counts its values. Patterns in other languages, such as YARA, are not parsed.
-fn count_pattern_values(object: &Value<'_>) -> Result<usize, InvalidStixObject> {
+    // Patterns in other languages, such as YARA, are not parsed.
     let Some(source) = read_stix_pattern(object) else { return Ok(0) };
     match Pattern::parse(&source) {
         Ok(pattern) => Ok(pattern.comparisons.len()),
@@ -188,12 +188,12 @@ fn check_required_properties(object: &Value<'_>, type_name: &str, is_2_1: bool) 
     }
 }
 
-fn check_times(object: &Value<'_>) -> Result<(), InvalidStixObject> {
+fn check_times(object: &Value<'_>, type_name: &str) -> Result<(), InvalidStixObject> {
     let checked =
         |key| object.get(key).map(|_| read_timestamp(object, key).ok_or(InvalidStixObject::Timestamp(key))).transpose();
 
     // Custom types may use these names for something else.
-    if object.text_at("type").is_some_and(|type_name| is_domain_object(&type_name)) {
+    if is_domain_object(type_name) {
         for key in TIMES {
             checked(key)?;
         }

@@ -87,7 +87,16 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollec
     let replaced_level = summary.distribution.filter(|level| *level > 0 && distribution.is_some());
 
     // Edits must come in document order, so missing fields are added first, at the start of the event.
-    prepend_missing_fields(event, amendment, tag.as_deref(), splice);
+    if let Some(timestamp) = amendment.timestamp
+        && event.get("timestamp").is_none()
+    {
+        splice.insert_at_container_start(event.raw, &format!("\"timestamp\":\"{timestamp}\","));
+    }
+    if let Some(tag) = &tag
+        && event.get("Tag").is_none()
+    {
+        splice.insert_at_container_start(event.raw, &format!("\"Tag\":[{tag}],"));
+    }
 
     // Then edit the fields that the event already has.
     for (key, value) in fields {
@@ -107,20 +116,6 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollec
             // Members that only repeat the event's old level follow it to the new one.
             set_repeated_distribution_to_inherit(key, value, level, splice);
         }
-    }
-}
-
-/// Adds the amendment's timestamp and tag to an event that has no field for them.
-fn prepend_missing_fields(event: &Value<'_>, amendment: &Amendment, tag: Option<&str>, splice: &mut EditCollector<'_>) {
-    if let Some(timestamp) = amendment.timestamp
-        && event.get("timestamp").is_none()
-    {
-        splice.insert_at_container_start(event.raw, &format!("\"timestamp\":\"{timestamp}\","));
-    }
-    if let Some(tag) = tag
-        && event.get("Tag").is_none()
-    {
-        splice.insert_at_container_start(event.raw, &format!("\"Tag\":[{tag}],"));
     }
 }
 

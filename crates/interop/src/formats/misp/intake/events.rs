@@ -61,16 +61,7 @@ fn check_event<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
         };
     }
 
-    check_uuid_and_timestamp(event)
-}
-
-/// Fails with the token of `value` as the place of the error.
-fn fail_at_value<'a>(cause: &str, hint: &'static str, value: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
-    Err((IntakeError::new(cause, hint), value.raw))
-}
-
-/// Checks an event's UUID and timestamp. The hub fills in a missing one, but does not replace an invalid one.
-fn check_uuid_and_timestamp<'a>(event: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
+    // Check an event's UUID and timestamp. The hub fills in a missing one, but does not replace an invalid one.
     if is_blank(event.get("uuid")) && is_blank(event.get("info")) {
         return fail_at_value("the event has neither a `uuid` nor a title", "give it a title in `info`", event);
     }
@@ -92,6 +83,11 @@ fn check_uuid_and_timestamp<'a>(event: &Value<'a>) -> Result<(), (IntakeError, &
         return fail_at_value("the event has an invalid `timestamp`", hint, field);
     }
     Ok(())
+}
+
+/// Fails with the token of `value` as the place of the error.
+fn fail_at_value<'a>(cause: &str, hint: &'static str, value: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
+    Err((IntakeError::new(cause, hint), value.raw))
 }
 
 /// Whether this is an entry of MISP's event index, which has an event's metadata without its content.

@@ -52,7 +52,7 @@ pub(super) struct Normaliser<'n, 'a> {
 
 impl<'n, 'a> Normaliser<'n, 'a> {
     pub(super) fn new(splice: &'n mut EditCollector<'a>, scope: NormaliseScope, secret: Option<&'n [u8; 32]>) -> Self {
-        Self { splice, scope, identities: secret.map(UuidDeriver::new) }
+        Self { splice, scope, identities: secret.map(|secret| UuidDeriver { secret, seen: BTreeMap::new() }) }
     }
 
     pub(super) fn normalise_event(&mut self, event: &Value<'_>) {
@@ -208,11 +208,7 @@ struct UuidDeriver<'s> {
     seen: BTreeMap<ObjectUuid, u32>,
 }
 
-impl<'s> UuidDeriver<'s> {
-    pub(super) fn new(secret: &'s [u8; 32]) -> Self {
-        Self { secret, seen: BTreeMap::new() }
-    }
-
+impl UuidDeriver<'_> {
     /// Hashes the whole content, so that two events with the same title do not replace each other.
     fn derive_for_event(&self, event: &Value<'_>) -> ObjectUuid {
         finalise_to_uuid(self.new_hasher("event").chain_update(hash_ignoring_whitespace(event)))

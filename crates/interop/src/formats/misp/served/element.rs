@@ -65,21 +65,7 @@ fn complete_common_fields<'m>(
         derive_v8_uuid(&[b"element", &parent.event.0, content.as_bytes()])
     });
 
-    replace_ids_and_distribution(element, uuid, labels, parent);
-    set_common_defaults(element, parent);
-
-    // MISP has no tags on objects, so its clients read those of an attribute and of its event only.
-    add_labels_and_complete_tags(element, labels, Some(markings.container()));
-    (uuid, labels)
-}
-
-/// Replaces the source's IDs, distribution and sharing group, which are local to a server.
-fn replace_ids_and_distribution(
-    element: &mut Fields,
-    uuid: ObjectUuid,
-    labels: &ElementLabels,
-    parent: &ElementContext<'_>,
-) {
+    // Replace the source's IDs, distribution and sharing group, which are local to a server.
     let overrides = [
         ("uuid", uuid.hyphenated().into()),
         ("id", parent.numbering.number_of(&uuid).to_string().into()),
@@ -89,10 +75,8 @@ fn replace_ids_and_distribution(
     ];
     set_fields(element, overrides);
     element.remove("SharingGroup");
-}
 
-/// Fills in the missing fields that every attribute and object has.
-fn set_common_defaults(element: &mut Fields, parent: &ElementContext<'_>) {
+    // Fill in the missing fields that every attribute and object has.
     let defaults = [
         ("timestamp", parent.timestamp.clone()),
         ("comment", "".into()),
@@ -102,6 +86,10 @@ fn set_common_defaults(element: &mut Fields, parent: &ElementContext<'_>) {
         ("last_seen", Value::Null),
     ];
     set_defaults(element, defaults);
+
+    // MISP has no tags on objects, so its clients read those of an attribute and of its event only.
+    add_labels_and_complete_tags(element, labels, Some(markings.container()));
+    (uuid, labels)
 }
 
 /// Adds a tag for each label that a client would otherwise miss, and fills in tag defaults. `event` is `None` for the event itself.
@@ -265,11 +253,8 @@ fn set_distribution_from_marking(element: &mut Fields, markings: &EventLabels) {
     };
 
     element.insert("distribution".into(), level.into());
-    clear_sharing_group(element);
-}
 
-/// Removes an element's references to a sharing group.
-fn clear_sharing_group(element: &mut Fields) {
+    // Remove an element's references to a sharing group.
     element.remove("SharingGroup");
     if let Some(group) = element.get_mut("sharing_group_id") {
         // The source's ID would identify a different group here.

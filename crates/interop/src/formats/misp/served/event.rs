@@ -64,9 +64,9 @@ impl ServedEvent {
         let mut groups = GroupDescriptions::new();
         collect_sharing_group_descriptions(&fields, &mut groups);
 
-        let mut event = Self { uuid: share.uuid, fields, markings: markings.clone(), groups, numbering };
-        event.complete_event_fields(context, share.version, &markings);
-        event.complete_elements(&markings);
+        let mut event = Self { uuid: share.uuid, fields, markings, groups, numbering };
+        event.complete_event_fields(context, share.version);
+        event.complete_elements();
         event.replace_source_element_ids();
         conform::repair_event_for_clients(&mut event.fields);
         Ok(event)
@@ -137,21 +137,40 @@ impl ServedEvent {
     }
 
     /// Sets the event-level fields that a MISP server would set, and fills in those that clients expect.
-    fn complete_event_fields(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &EventLabels) {
-        self.set_server_fields(context, version, markings);
-        set_event_defaults(&mut self.fields, version);
+    fn complete_event_fields(&mut self, context: ServerContext<'_>, version: ObjectVersion) {
+        self.set_server_fields(context, version);
+
+        // Fill in the event's fields that are absent or withheld.
+        let defaults = [
+            ("info", TITLE_MISSING.into()),
+            ("date", timestamps::format_utc_date(timestamps::in_seconds(version.0)).into()),
+            ("threat_level_id", "4".into()),
+            ("analysis", "0".into()),
+            ("extends_uuid", "".into()),
+            ("proposal_email_lock", false.into()),
+            ("disable_correlation", false.into()),
+            ("protected", Value::Null),
+        ];
+        set_defaults(&mut self.fields, defaults);
         add_empty_lists(&mut self.fields);
-        element::add_labels_and_complete_tags(&mut self.fields, markings.container(), None);
+        element::add_labels_and_complete_tags(&mut self.fields, self.markings.container(), None);
     }
 
     /// Makes an event look as if a MISP server at this hub had stored it, by setting its ids, organisations, times
     /// and distribution. Clients expect these fields, and the publisher's values describe another server. `version`
-    /// becomes the timestamp, and `markings`, the event's handling rules, decide how far MISP may pass it on.
-    fn set_server_fields(&mut self, context: ServerContext<'_>, version: ObjectVersion, markings: &EventLabels) {
+    /// becomes the timestamp, and the event's handling rules decide how far MISP may pass it on.
+    fn set_server_fields(&mut self, context: ServerContext<'_>, version: ObjectVersion) {
         // In MISP, `Org` is the organisation that hosts an event, and `Orgc` the one that created it.
         let mut host = organisation_to_fields(context.host);
         let fields = &mut self.fields;
-        let mut creator = take_creator_or_fallback(fields, context.creator);
+
+        // The event's creator gets this server's ids. One without a name gives way to the context's.
+        let mut creator = match fields.remove("Orgc") {
+            Some(Value::Object(creator)) if creator.get("name").is_some_and(Value::is_string) => {
+                assign_organisation_ids(creator)
+            }
+            _ => organisation_to_fields(context.creator),
+        };
         let is_foreign = creator.get("uuid") != host.get("uuid");
         host.insert("local".into(), true.into());
         creator.insert("local".into(), (!is_foreign).into());
@@ -169,7 +188,7 @@ impl ServedEvent {
             // Whatever the hub serves was published; this is when it was stored here.
             ("published", true.into()),
             ("publish_timestamp", context.published.to_string().into()),
-            ("distribution", markings.container().distribution_level().into()),
+            ("distribution", self.markings.container().distribution_level().into()),
             ("sharing_group_id", "0".into()),
             // Only the creator may edit the event.
             ("locked", is_foreign.into()),
@@ -181,7 +200,8 @@ impl ServedEvent {
     }
 
     /// Adds IDs, defaults, label tags and distributions to the event's attributes, objects and reports.
-    fn complete_elements(&mut self, markings: &EventLabels) {
+    fn complete_elements(&mut self) {
+        let markings = &*self.markings;
         let timestamp = self.fields.get("timestamp").cloned().unwrap_or_default();
         let numbering = &self.numbering;
         let labels = markings.container();
@@ -199,7 +219,14 @@ impl ServedEvent {
             }
         }
 
-        add_label_tags_to_reports(&mut self.fields, markings);
+        // Add label tags to the reports whose labels differ from the event's.
+        for report in members_mut(&mut self.fields, "EventReport") {
+            let Some(labels) = uuid_of(report).and_then(|uuid| markings.find_labels_by_uuid(&uuid)) else { continue };
+            if labels.tags != markings.container().tags {
+                element::add_labels_and_complete_tags(report, labels, Some(markings.container()));
+            }
+        }
+
         element::set_nested_distributions(&mut self.fields, markings);
     }
 
@@ -244,8 +271,7 @@ impl ServedEvent {
     /// An empty placeholder for an event that the reader may no longer see. It reveals no content, not even the creator.
     pub fn retired(uuid: ObjectUuid, version: ObjectVersion, context: ServerContext<'_>) -> Self {
         let mut event = Self::undisclosed(uuid, version);
-        let markings = event.markings.clone();
-        event.complete_event_fields(context, version, &markings);
+        event.complete_event_fields(context, version);
         event.fields.insert("info".into(), DELETED.into());
         event.fields.insert("Tag".into(), Value::Array(Vec::new()));
         event.fields.insert("locked".into(), true.into());
@@ -255,41 +281,6 @@ impl ServedEvent {
     /// Adds tags marked as local, skipping any that the event already has.
     pub fn add_local_tags<'t>(&mut self, names: impl IntoIterator<Item = &'t str>) {
         append_local_tags(&mut self.fields, names);
-    }
-}
-
-/// Removes the event's creator and returns it with this server's ids, or `fallback` if it has no name.
-fn take_creator_or_fallback(event: &mut Fields, fallback: &Organisation) -> Fields {
-    match event.remove("Orgc") {
-        Some(Value::Object(creator)) if creator.get("name").is_some_and(Value::is_string) => {
-            assign_organisation_ids(creator)
-        }
-        _ => organisation_to_fields(fallback),
-    }
-}
-
-/// Fills in the event's fields that are absent or withheld.
-fn set_event_defaults(event: &mut Fields, version: ObjectVersion) {
-    let defaults = [
-        ("info", TITLE_MISSING.into()),
-        ("date", timestamps::format_utc_date(timestamps::in_seconds(version.0)).into()),
-        ("threat_level_id", "4".into()),
-        ("analysis", "0".into()),
-        ("extends_uuid", "".into()),
-        ("proposal_email_lock", false.into()),
-        ("disable_correlation", false.into()),
-        ("protected", Value::Null),
-    ];
-    set_defaults(event, defaults);
-}
-
-/// Adds label tags to the reports whose labels differ from the event's.
-fn add_label_tags_to_reports(event: &mut Fields, markings: &EventLabels) {
-    for report in members_mut(event, "EventReport") {
-        let Some(labels) = uuid_of(report).and_then(|uuid| markings.find_labels_by_uuid(&uuid)) else { continue };
-        if labels.tags != markings.container().tags {
-            element::add_labels_and_complete_tags(report, labels, Some(markings.container()));
-        }
     }
 }
 
@@ -306,12 +297,11 @@ fn parse_event_fields(document: &[u8]) -> Result<Fields, RebuildError> {
 }
 
 pub fn organisation_to_fields(organisation: &Organisation) -> Fields {
-    let fields = [
-        ("id", number_of(&organisation.uuid).to_string()),
-        ("name", organisation.name.clone()),
-        ("uuid", organisation.uuid.hyphenated()),
-    ];
-    fields.into_iter().map(|(key, value)| (key.to_owned(), value.into())).collect()
+    to_fields([
+        ("id", number_of(&organisation.uuid).to_string().into()),
+        ("name", organisation.name.clone().into()),
+        ("uuid", organisation.uuid.hyphenated().into()),
+    ])
 }
 
 /// Gives an organisation named in the event a valid UUID and a numeric ID.

@@ -98,16 +98,8 @@ impl EventLabels {
 
         // MISP cannot label a title, comment or tag separately, so a restricted one restricts its whole element.
         let event = tighten_markings_from_parts(units, container, &mut elements, &mut others, &mut nameless);
-        Self::from_markings(&event, &nameless, &elements, &others)
-    }
 
-    /// Most elements have one of a few markings, so this converts each marking once and refers to it by index.
-    fn from_markings(
-        event: &Marking,
-        without_uuid: &Marking,
-        elements: &HashMap<ObjectUuid, Marking>,
-        others: &HashMap<ObjectUuid, Marking>,
-    ) -> Self {
+        // Most elements have one of a few markings, so convert each marking once and refer to it by index.
         let mut indices = BTreeMap::new();
         for marking in elements.values().chain(others.values()) {
             indices.insert(marking, 0);
@@ -117,11 +109,11 @@ impl EventLabels {
         }
 
         Self {
-            container: ElementLabels::from_marking(event),
-            without_uuid: ElementLabels::from_marking(without_uuid),
+            container: ElementLabels::from_marking(&event),
+            without_uuid: ElementLabels::from_marking(&nameless),
             distinct: indices.keys().map(|marking| ElementLabels::from_marking(marking)).collect(),
-            by_uuid: map_uuids_to_marking_indices(elements, &indices),
-            others: map_uuids_to_marking_indices(others, &indices),
+            by_uuid: map_uuids_to_marking_indices(&elements, &indices),
+            others: map_uuids_to_marking_indices(&others, &indices),
         }
     }
 

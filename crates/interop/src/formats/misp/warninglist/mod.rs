@@ -115,11 +115,14 @@ impl WarningList {
 
     /// The entries of a list of whole values or host names, in lower case.
     pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
-        self.entries.texts()
+        let texts =
+            if let EntryMatcher::Whole(texts) | EntryMatcher::Host(texts) = &self.entries { Some(texts) } else { None };
+        texts.into_iter().flatten().map(String::as_str)
     }
 
     pub(crate) fn networks(&self) -> impl Iterator<Item = IpNet> {
-        self.entries.networks()
+        let networks = if let EntryMatcher::Network(all) = &self.entries { Some(&all.networks) } else { None };
+        networks.into_iter().flatten().copied()
     }
 
     /// The first of `lists` that contains `text`, a value in canonical form.
@@ -257,22 +260,17 @@ impl EntryMatcher {
                 (networks.len(), Self::Network(Networks::new(networks)))
             }
             ListKind::Regex => {
-                let expressions = compile_valid_regexes(list);
+                // Compile the entries up to the limit, and leave out the invalid ones.
+                let expressions: Vec<_> = list
+                    .into_iter()
+                    .take(EXPRESSIONS_MAX)
+                    .filter_map(|entry| compile_php_regex(&entry).map(|regex| (entry, regex)))
+                    .collect();
                 (expressions.len(), Self::Expression(expressions))
             }
         };
 
         Ok((matcher, total - usable_count))
-    }
-
-    fn texts(&self) -> impl Iterator<Item = &str> {
-        let texts = if let Self::Whole(texts) | Self::Host(texts) = self { Some(texts) } else { None };
-        texts.into_iter().flatten().map(String::as_str)
-    }
-
-    fn networks(&self) -> impl Iterator<Item = IpNet> {
-        let networks = if let Self::Network(networks) = self { Some(&networks.networks) } else { None };
-        networks.into_iter().flatten().copied()
     }
 
     fn find_matching_entry(&self, value: &ValueForms) -> Option<String> {
@@ -296,14 +294,6 @@ impl EntryMatcher {
             }
         }
     }
-}
-
-/// Compiles the entries up to the limit, and leaves out the invalid ones.
-fn compile_valid_regexes(list: Vec<String>) -> Vec<(String, Regex)> {
-    list.into_iter()
-        .take(EXPRESSIONS_MAX)
-        .filter_map(|entry| compile_php_regex(&entry).map(|regex| (entry, regex)))
-        .collect()
 }
 
 fn normalise_entry(entry: &str) -> String {

@@ -53,17 +53,6 @@ impl SharedStixObjects {
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
-
-    /// `digest` is that of the bundle so far.
-    fn render_bundle_end(mut self, server: &Organisation, has_results: bool, digest: Sha256) -> String {
-        // The server's identity needs no marking, because the caller already knows it.
-        let server = build_identity(&server.uuid, &server.name);
-        self.by_id.insert(field_as_text(&server, "id"), server.into());
-        let objects = self.by_id.values().map(Value::to_string).collect::<Vec<_>>().join(",");
-        // Identical responses get the same id.
-        let id = Uuid::new_v5(&BUNDLES, &digest.chain_update(&objects).finalize());
-        format!("{}{objects}],\"id\":\"bundle--{id}\"}}", if has_results { "," } else { "" })
-    }
 }
 
 /// Streams a bundle of any size. Write [`BUNDLE_BEGINNING`] and the results to it, then call [`Self::finish`].
@@ -81,8 +70,15 @@ impl<W: Write> BundleWriter<W> {
     }
 
     /// Writes the shared objects and closes the bundle. The server's identity is always included, as STIX forbids empty lists.
-    pub fn finish(mut self, shared: SharedStixObjects, server: &Organisation) -> io::Result<()> {
-        self.out.write_all(shared.render_bundle_end(server, self.len > BUNDLE_BEGINNING.len(), self.digest).as_bytes())
+    pub fn finish(mut self, mut shared: SharedStixObjects, server: &Organisation) -> io::Result<()> {
+        // The server's identity needs no marking, because the caller already knows it.
+        let server = build_identity(&server.uuid, &server.name);
+        shared.by_id.insert(field_as_text(&server, "id"), server.into());
+        let objects = shared.by_id.values().map(Value::to_string).collect::<Vec<_>>().join(",");
+        // Identical responses get the same id.
+        let id = Uuid::new_v5(&BUNDLES, &self.digest.chain_update(&objects).finalize());
+        let separator = if self.len > BUNDLE_BEGINNING.len() { "," } else { "" };
+        self.out.write_all(format!("{separator}{objects}],\"id\":\"bundle--{id}\"}}").as_bytes())
     }
 }
 

@@ -271,12 +271,7 @@ impl<'e> StixObjectWriter<'e> {
             ("object_marking_refs", self.add_marking_definitions(marking).into()),
         ]);
 
-        Self::add_optional_properties(&mut properties, element, label_keys);
-        properties
-    }
-
-    /// Adds `labels`, `description` and `revoked`, where the MISP element has something to put there.
-    fn add_optional_properties(properties: &mut Fields, element: &Fields, label_keys: &[&str]) {
+        // Add `labels`, `description` and `revoked`, where the MISP element has something to put there.
         let labels = collect_labels(element, label_keys);
         if !labels.is_empty() {
             properties.insert("labels".into(), labels.into());
@@ -289,6 +284,7 @@ impl<'e> StixObjectWriter<'e> {
         if is_true(element.get("deleted")) {
             properties.insert("revoked".into(), true.into());
         }
+        properties
     }
 
     /// Returns the definition ids for a marking, and adds the definitions to the bundle.

@@ -129,7 +129,18 @@ impl<'g> MarkingContext<'g> {
             self.add_property_markings(node, units_of_node(), trust);
         }
 
-        self.update_corrected_indicator_set(node, trust);
+        // Update which of the document's indicators count as corrected. A foreign object corrects none.
+        match trust {
+            StoredObjectTrust::Trusted => self.record_corrected_indicators(node),
+            StoredObjectTrust::Foreign => {}
+            StoredObjectTrust::Previous => {
+                // If a document has identical copies, only the last has value units.
+                self.corrected.remove(&node.digest);
+                if node.is_indicator() && !node.has_values {
+                    self.corrected.insert(node.digest);
+                }
+            }
+        }
         if !can_affect_markings(node, trust) {
             return;
         }
@@ -159,21 +170,6 @@ impl<'g> MarkingContext<'g> {
     fn has_only_newer_versions(&self, node: &Node) -> bool {
         let mut versions = self.own.versions(&node.uuid).peekable();
         versions.peek().is_some() && versions.all(|version| version.modified > node.modified)
-    }
-
-    /// Updates which of the document's indicators count as corrected. A foreign object corrects none.
-    fn update_corrected_indicator_set(&mut self, node: &Node, trust: StoredObjectTrust) {
-        match trust {
-            StoredObjectTrust::Trusted => self.record_corrected_indicators(node),
-            StoredObjectTrust::Foreign => {}
-            StoredObjectTrust::Previous => {
-                // If a document has identical copies, only the last has value units.
-                self.corrected.remove(&node.digest);
-                if node.is_indicator() && !node.has_values {
-                    self.corrected.insert(node.digest);
-                }
-            }
-        }
     }
 
     /// The marking that a stored object imposes as a minimum, if any.
@@ -282,19 +278,15 @@ impl<'g> MarkingContext<'g> {
 
         examine(parsed)?;
 
-        Self::remove_stored_units(&mut parsed.object.units);
-        replace_warnings_about_stored_units(parsed);
-        Ok(())
-    }
-
-    /// Removes the marker, which is the second container, and the stored units after it.
-    fn remove_stored_units(units: &mut Units) {
-        for (number, unit) in take(units).into_iter().enumerate() {
+        // Remove the marker, which is the second container, and the stored units after it.
+        for (number, unit) in take(&mut parsed.object.units).into_iter().enumerate() {
             if number > 0 && unit.kind == UnitKind::Container {
                 break;
             }
-            units.push(unit);
+            parsed.object.units.push(unit);
         }
+        replace_warnings_about_stored_units(parsed);
+        Ok(())
     }
 
     /// Propagates restrictions from detectors and other versions, as
@@ -304,7 +296,14 @@ impl<'g> MarkingContext<'g> {
     /// Fails if a merged marking exceeds its size limits.
     pub fn restrict_dependents(&self, document: &[u8], parsed: &mut ParsedObject) -> Result<(), ParseError> {
         if !self.property_markings.is_empty() {
-            self.apply_property_markings(&mut parsed.object.units);
+            // Make each unit at least as strict as its fields are in other versions of their object.
+            let graph = Graph::of(&parsed.object.units);
+            parsed.object.units.change(|unit| {
+                let Some(id) = graph.find_node_for_unit(unit).map(|node| node.uuid) else { return };
+                let floors =
+                    original_fields(unit).filter_map(|field| self.property_markings.get(&(id, hash_field(field))));
+                unit.marking = floors.fold(unit.marking.clone(), |all, floor| merge_strictest(&all, floor));
+            });
         }
 
         // Fast path: without restrictions, stored objects or skipped objects, the document need not be parsed again.
@@ -315,16 +314,6 @@ impl<'g> MarkingContext<'g> {
             return references::restrict_dependent_units(&mut parsed.object.units);
         }
         StixFormat.restrict_with(document, &self.stored, std::slice::from_mut(parsed))
-    }
-
-    /// Makes each unit at least as strict as its fields are in other versions of their object.
-    fn apply_property_markings(&self, units: &mut Units) {
-        let graph = Graph::of(units);
-        units.change(|unit| {
-            let Some(id) = graph.find_node_for_unit(unit).map(|node| node.uuid) else { return };
-            let floors = original_fields(unit).filter_map(|field| self.property_markings.get(&(id, hash_field(field))));
-            unit.marking = floors.fold(unit.marking.clone(), |all, floor| merge_strictest(&all, floor));
-        });
     }
 }
 

@@ -74,7 +74,14 @@ impl Graph {
             }
         }
 
-        graph.index_nodes();
+        // Index the nodes by their own ids, and by the ids that they refer to.
+        for (position, node) in graph.nodes.iter().enumerate().filter(|(_, node)| node.can_affect_other_documents()) {
+            graph.versions.entry(node.uuid).or_default().push(position);
+            for target in node.references.keys().chain(&node.definitions) {
+                graph.referrers.entry(*target).or_default().push(position);
+            }
+        }
+
         graph.record_stated_pap_amber(pap_amber_markings);
         graph
     }
@@ -95,16 +102,6 @@ impl Graph {
             let heirs = node.governed_ids.iter().filter(is_heir).copied().collect();
             node.pap_amber_heirs = heirs;
             node.may_state_pap_amber = true;
-        }
-    }
-
-    /// Indexes the nodes by their own ids, and by the ids that they refer to.
-    fn index_nodes(&mut self) {
-        for (position, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.can_affect_other_documents()) {
-            self.versions.entry(node.uuid).or_default().push(position);
-            for target in node.references.keys().chain(&node.definitions) {
-                self.referrers.entry(*target).or_default().push(position);
-            }
         }
     }
 

@@ -25,7 +25,16 @@ impl ReferenceRoles {
                 roles.translated.extend(node.references.keys());
             }
         }
-        roles.add_reported_ids(graph);
+
+        // Walks from the reports to their members, and on to whatever those contain.
+        let mut containers = Vec::from_iter(graph.nodes().filter(|node| node.is_report_like_container()));
+        while let Some(container) = containers.pop() {
+            for id in container.governed_ids.iter().filter(|id| container.victim != Some(**id)) {
+                if roles.reported.insert(*id) {
+                    containers.extend(graph.versions(id));
+                }
+            }
+        }
 
         let mut independent = HashSet::new();
         for id in graph.versions.keys() {
@@ -34,18 +43,6 @@ impl ReferenceRoles {
             }
         }
         Self { independent, ..roles }
-    }
-
-    /// Walks from the reports to their members, and on to whatever those contain.
-    fn add_reported_ids(&mut self, graph: &Graph) {
-        let mut containers = Vec::from_iter(graph.nodes().filter(|node| node.is_report_like_container()));
-        while let Some(container) = containers.pop() {
-            for id in container.governed_ids.iter().filter(|id| container.victim != Some(**id)) {
-                if self.reported.insert(*id) {
-                    containers.extend(graph.versions(id));
-                }
-            }
-        }
     }
 
     fn is_marked_independently(&self, graph: &Graph, node: &Node) -> bool {
