@@ -12,6 +12,9 @@ use minicbor::{Decode, Encode};
 
 use crate::inputs::DerivationInputs;
 
+/// The source of what people publish with the command or the console.
+pub const OPERATORS: &str = "operators";
+
 /// The options of a publish, resolved against the roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -37,6 +40,10 @@ pub struct PublishParameters {
     /// Whether the objects' values may be offered for private matching. They are then stored even if no other hub gets them.
     #[cbor(n(6), skip_if = "Not::not")]
     pub matchable: bool,
+    /// Who supplies the objects, as `sharing.toml` names it: `operators`, `account:ORGANISATION`, or a connector's section
+    /// and name, such as `feed:open`. If absent, a new version keeps the source of the earlier one.
+    #[n(7)]
+    pub source: Option<String>,
     /// How the operator's options changed the document. Stored with each release decision table instead of here.
     #[cbor(skip)]
     pub amendments: EventAmendments,
@@ -62,7 +69,8 @@ impl PublishParameters {
         let addressing = self.addressing.clone();
         let media_type = self.media_type.clone();
         let derived_from = self.derived_from.clone();
-        Self { addressing, media_type, derived_from, amendments: EventAmendments::new(), ..*self }
+        let source = self.source.clone();
+        Self { addressing, media_type, derived_from, source, amendments: EventAmendments::new(), ..*self }
     }
 
     pub(crate) fn extract_amendments(

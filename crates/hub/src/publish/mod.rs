@@ -315,6 +315,8 @@ pub struct PlannedPublish {
     pub(crate) history: Option<Box<(HistoryRecord, PublishKey)>>,
     /// Whether to store it locally even if nothing is released and no earlier version is stored.
     pub store_unreleased: bool,
+    /// Whether it is stored for its author and this hub's own people only.
+    pub is_kept: bool,
     /// Hubs that hold an earlier version and get nothing of this one. Known after `attach_supersession_preview` or
     /// [`execute_plans`].
     pub earlier_holders: Vec<EarlierVersionHolders>,

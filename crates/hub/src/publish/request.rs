@@ -51,6 +51,9 @@ pub struct PublishQuery {
     /// Whether the caller makes a person read a list's text that the hub does not understand. No request can set it.
     #[serde(skip)]
     pub asks_about_text: bool,
+    /// The connector or organisation that supplies the document; the operators if absent. No request can set it.
+    #[serde(skip)]
+    pub source: Option<String>,
     /// For `publish_file`: the date for undated values in a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seen: Option<String>,

@@ -8,7 +8,7 @@ use cresset_provenance::{StorageProblem, StoreError};
 use data_encoding::BASE64;
 
 use crate::error::ServiceError;
-use crate::order::PublishParameters;
+use crate::order::{OPERATORS, PublishParameters};
 use crate::policy::national;
 use crate::publish::hold::conflicts::StillHeld;
 use crate::publish::intake::normalise::{self, IntakeOptions};
@@ -220,6 +220,7 @@ impl Publisher {
             retain_s: query.retention.as_deref().map(parse_period).transpose()?,
             derived_from: query.derived_from.clone().map(Box::new),
             matchable: query.matchable,
+            source: Some(query.source.as_deref().unwrap_or(OPERATORS).to_owned()),
             ..PublishParameters::default()
         })
     }

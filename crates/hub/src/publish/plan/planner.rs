@@ -186,6 +186,7 @@ impl<'a> Planner<'a> {
             derivation: Derivation::None,
             history: None,
             store_unreleased: false,
+            is_kept: false,
             earlier_holders: Vec::new(),
             has_unknown_holders: false,
             remaining_holders: BTreeSet::new(),
