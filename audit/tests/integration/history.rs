@@ -5,7 +5,7 @@ use cresset_audit::questions::{AuditQuery, QueryOutputFormat, ReleaseFilter};
 use cresset_audit::replay::{ReplayOptions, RetainedData, examine};
 use cresset_audit::report::Report;
 use cresset_audit::verdict::Verdict;
-use cresset_policy::engine::HISTORY_ENGINE_VERSION;
+use cresset_policy::engine::HISTORY_SUFFIX;
 use cresset_policy::history::{HistoryRecord, HistoryScope};
 use cresset_policy::{Engine, ReleasePlan};
 use cresset_protocol::ids::{GroupId, UnixSeconds};
@@ -79,7 +79,7 @@ fn history_for_another_hub_date_or_group_is_invalid() {
 fn history_with_red_or_without_its_parent_is_invalid() {
     let with_red = audit(&[1, 2, 3], |_, plan, ordinary| {
         *plan = ordinary;
-        HISTORY_ENGINE_VERSION.clone_into(&mut plan.audit.engine);
+        plan.audit.engine.push_str(HISTORY_SUFFIX);
     });
     expect(&with_red, Verdict::Invalid, NOT_COVERED);
     expect(&audit(&[3], |record, _, _| record.parent.index.0 -= 1), Verdict::Invalid, "its target is not leaf");

@@ -53,8 +53,12 @@ impl PublishParameters {
     /// Reconstructs the options from a release decision table.
     pub fn from_release_audit(table: &ReleaseAudit, overrides: Option<Overrides>) -> Self {
         let situation = &table.situation;
-        let addressing =
-            Addressing { groups: situation.addressed_groups.clone(), to: table.named.clone(), only: situation.only };
+        let addressing = Addressing {
+            groups: situation.addressed_groups.clone(),
+            to: table.named.clone(),
+            only: situation.only,
+            ceiling: table.ceiling(),
+        };
         let amendments = Self::extract_amendments(table, overrides).collect();
         Self { addressing, urgent: situation.lane == Lane::Urgent, amendments, ..Self::default() }
     }

@@ -103,7 +103,13 @@ fn plans(c: &mut Criterion) {
     let engine = Engine::baseline().expect("the shipped baseline loads");
     let object = object();
     let recipients = recipients();
-    let origin = plan::ReleaseOrigin { hub: HubId([99; 16]), country: country("AT"), now: NOW, lane: Lane::Normal };
+    let origin = plan::ReleaseOrigin {
+        source: None,
+        hub: HubId([99; 16]),
+        country: country("AT"),
+        now: NOW,
+        lane: Lane::Normal,
+    };
     let planned = || {
         plan_release_in(&MispSchema, &engine, &object, &recipients, &Addressing::default(), &origin).expect("plannable")
     };

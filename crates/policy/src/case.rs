@@ -173,9 +173,7 @@ fn read_context(mut context: CaseTableReader<'_>) -> Result<DecisionContext, Cas
 
     // For a withdrawal: whether the requester owns the object. For an export: the channel that it leaves by.
     situation.owner = context.read_flag("owner")?;
-    if let Some(destination) = context.read_enum("surface")? {
-        situation = situation.with_destination(destination);
-    }
+    situation.surface = context.read_enum("surface")?;
 
     // Any key that was not read above is an error, so that a misspelling cannot go unnoticed.
     context.reject_unknown_keys()?;
@@ -242,6 +240,7 @@ fn read_object_facts(resource: &mut CaseTableReader<'_>, own_country: Country) -
         origin,
         logged: resource.read_time("logged")?,
         anchoring: resource.read_enum("anchoring")?,
+        source: resource.read_text("source")?,
     })
 }
 

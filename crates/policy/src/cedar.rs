@@ -16,6 +16,7 @@ use crate::input::{
     CONTRIBUTION_TIER_MAX, Client, DecisionContext, DecisionInput, HubPrincipal, Lane, MarkingClass, ObjectFacts,
     PolicyAction, Principal,
 };
+use crate::sharing::OPERATORS;
 
 /// The entity id of every `CtiObject`: rules decide about marking classes, never about individual objects.
 pub(crate) const CLASS: &str = "class";
@@ -185,6 +186,12 @@ impl EntityBuilder {
             None => *own_country,
         };
 
+        // Only own objects have a source.
+        let source = match object.origin {
+            Some(_) => "",
+            None => object.source.as_deref().unwrap_or(OPERATORS),
+        };
+
         // Why the data waits for a person's review. An empty string means that it does not.
         let hold_reason = match class.held {
             Some(reason) => encode_enum(reason),
@@ -194,6 +201,7 @@ impl EntityBuilder {
         let mut attributes = build_record([
             ("kind", encode_enum(object.kind)),
             ("originCountry", encode_country(&origin_country)),
+            ("source", encode_text(source)),
             // Who may see it (TLP), what they may do with it (PAP), and who is excluded.
             ("tlp", encode_enum(class.tlp)),
             ("tlpIsDefault", Expr::new_bool(class.tlp_is_default)),
@@ -284,8 +292,8 @@ impl EntityBuilder {
 
             // Handing data out: through which channel, such as a block list? Empty if none is given.
             PolicyAction::Export => {
-                let surface = match situation.destination() {
-                    Some(destination) => encode_enum(destination),
+                let surface = match situation.surface {
+                    Some(surface) => encode_enum(surface),
                     None => encode_text(""),
                 };
                 insert("surface", surface);

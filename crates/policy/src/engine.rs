@@ -6,13 +6,15 @@ use std::sync::{Arc, PoisonError, RwLock};
 use cedar_policy::{Authorizer, Decision as CedarDecision, EntityUid, Policy, PolicyId, PolicySet, Response, Schema};
 use cresset_protocol::codec;
 use cresset_protocol::hash::sha256;
-use cresset_protocol::ids::PolicyDigest;
+use cresset_protocol::ids::{HubId, PolicyDigest};
+use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::marking::Tlp;
 
-use crate::bundle::PolicyBundle;
+use crate::bundle::{Layer, PolicyBundle};
 use crate::cedar::{CedarInput, EntityBuilder, IdentifierForm, is_embargoed, is_expired};
 use crate::decision::{DEFAULT_DENY, Decision, EVALUATION_FAILED, Obligation, Outcome, Rule};
-use crate::input::{CarrierScope, Client, DecisionContext, DecisionInput, MarkingClass};
+use crate::input::{CarrierScope, Client, DecisionContext, DecisionInput, HubPrincipal, MarkingClass};
+use crate::sharing::SharingTable;
 
 pub(crate) mod bounds;
 mod load;
@@ -24,9 +26,13 @@ pub(crate) use load::{EngineBuilder, includes_action, is_impossible_policy_warni
 /// `released_engines` test. If any decision changes, see [`mod@crate::replay`].
 pub const ENGINE_VERSION: &str = "cedar-policy/4.14 cresset-policy/3";
 
-/// The engine version of history releases: [`ENGINE_VERSION`] with `context.history` set. Verifiers that predate history report
-/// these releases as not replayed, instead of as invalid.
-pub const HISTORY_ENGINE_VERSION: &str = "cedar-policy/4.14 cresset-policy/3+history";
+/// Ends the engine version of a history release, in which `context.history` is set. Verifiers that predate history report these
+/// releases as not replayed, instead of as invalid.
+pub const HISTORY_SUFFIX: &str = "+history";
+
+/// Follows [`ENGINE_VERSION`], before any `+history`, in a table that records a source or a ceiling. Earlier verifiers report
+/// such a table as not replayed.
+pub const TERMS_SUFFIX: &str = "+terms";
 
 /// Maximum number of cached decisions. A full cache is cleared, which affects only speed.
 pub const DECISIONS_CACHED_MAX: usize = 1 << 16;
@@ -48,6 +54,8 @@ pub struct Engine {
     schema_digest: [u8; 32],
     reads_clock: bool,
     reads_anchoring: bool,
+    reads_source: bool,
+    sharing: SharingTable,
     mentions_sector: bool,
     mentions_public_body: bool,
     entity_builder: EntityBuilder,
@@ -83,6 +91,56 @@ impl Engine {
     /// SHA-256 of the schema.
     pub fn schema_digest(&self) -> [u8; 32] {
         self.schema_digest
+    }
+
+    /// The sharing table of the national bundle. Empty if there is none.
+    pub fn sharing(&self) -> &SharingTable {
+        &self.sharing
+    }
+
+    /// The rules of the sharing table that keep an own object with these classes until a second person approves it, whoever is
+    /// addressed.
+    pub fn second_person_rules(&self, classes: &[MarkingClass], context: &DecisionContext) -> Vec<Arc<Rule>> {
+        if !self.sharing.limits.iter().any(|limit| limit.second_person) {
+            return Vec::new();
+        }
+
+        // These rules do not look at the recipient, so any hub will do.
+        let anybody = HubPrincipal {
+            hub: HubId([0; HubId::LEN]),
+            country: context.own_country,
+            jurisdiction: context.own_country,
+            status: HubStatus::Active,
+            roles: BTreeSet::new(),
+            groups: BTreeSet::new(),
+            named: false,
+            pq: PqCustody::Token,
+            refused_by: BTreeSet::new(),
+        };
+        let mut rules = BTreeMap::new();
+        for class in classes {
+            let input = DecisionInput::release(class.clone(), anybody.clone(), context.clone());
+            let key = sha256(&[OBLIGE.as_bytes(), &self.compute_cache_key(&input)]);
+            let decision = self.get_or_decide(key, || self.evaluate_limits_obligations(&input));
+            rules.extend(decision.rules.iter().map(|rule| (rule.id.clone(), rule.clone())));
+        }
+        rules.into_values().collect()
+    }
+
+    /// Names the limits whose obligation applies to an input, even if the input itself is forbidden.
+    fn evaluate_limits_obligations(&self, input: &DecisionInput) -> Decision {
+        let exact = self.entity_builder.build_input(input, IdentifierForm::Exact, None).ok();
+        let Some(obliging) = exact.and_then(|exact| self.run_authorizer(&exact, OBLIGE, None)) else {
+            return self.build_denial(BTreeSet::from([EVALUATION_FAILED]));
+        };
+        let mut rule_ids = collect_deciding_rule_ids(&obliging);
+        rule_ids.retain(|id| self.is_limit(id));
+        self.build_permit(BTreeSet::new(), rule_ids)
+    }
+
+    /// Whether a rule was compiled from a `[[limit]]`.
+    pub fn is_limit(&self, rule: &str) -> bool {
+        self.rule(rule).is_some_and(|rule| rule.layer == Layer::National) && self.sharing.limit_of_rule(rule).is_some()
     }
 
     pub fn rule(&self, id: &str) -> Option<&Arc<Rule>> {
@@ -140,13 +198,16 @@ impl Engine {
 
     /// Decides an input, using the cache.
     pub fn decide(&self, input: &DecisionInput) -> Arc<Decision> {
-        let key = self.compute_cache_key(input);
+        self.get_or_decide(self.compute_cache_key(input), || self.evaluate(input))
+    }
+
+    fn get_or_decide(&self, key: [u8; 32], evaluate: impl FnOnce() -> Decision) -> Arc<Decision> {
         let cached = self.cache.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
         if let Some(decision) = cached {
             return decision;
         }
 
-        let decision = Arc::new(self.evaluate(input));
+        let decision = Arc::new(evaluate());
         let mut cache = self.cache.write().unwrap_or_else(PoisonError::into_inner);
         if cache.len() >= DECISIONS_CACHED_MAX {
             cache.clear();
@@ -255,8 +316,9 @@ impl Engine {
         let s = &input.situation;
         let phase = (is_embargoed(&input.marking, s), is_expired(&input.marking, s));
         let times = self.reads_clock.then_some((s.now, s.object.logged));
+        let source = self.reads_source.then_some(&s.object.source);
         let canonical = codec::encode(&(
-            (input.question, &input.marking, &input.principal, phase, times),
+            (input.question, &input.marking, &input.principal, phase, times, source),
             (s.lane, s.only, &s.addressed_groups, s.own_country, &s.own_groups, s.own_hub),
             (s.exercise, s.direct, s.owner, s.object.kind, s.object.origin, s.object.anchoring, s.surface),
         ));
@@ -266,6 +328,11 @@ impl Engine {
     /// Whether any rule reads `resource.anchoring` (confirmation by other hubs). If none does, callers can skip that lookup.
     pub fn reads_anchoring(&self) -> bool {
         self.reads_anchoring
+    }
+
+    /// Whether any rule reads `resource.source`. If none does, callers can skip that lookup.
+    pub fn reads_source(&self) -> bool {
+        self.reads_source
     }
 
     /// Resets the sector and `public_body` of a client if no rule mentions them. Every decision for the result equals that for

@@ -14,7 +14,6 @@ pub use principal::{
     CONTRIBUTION_TIER_MAX, CarrierScope, Client, ClientKind, HubPrincipal, Principal, contribution_tier,
 };
 pub use sector::Sector;
-pub(crate) use situation::ExportDestination;
 pub use situation::{Anchoring, DecisionContext, ExportSurface, Lane, ObjectFacts, OriginHub};
 
 cresset_protocol::states! {
@@ -105,13 +104,7 @@ impl DecisionInput {
     /// reveals values to an external service, so it is always decided as for the public.
     pub fn export(marking: MarkingClass, client: Client, surface: ExportSurface, situation: DecisionContext) -> Self {
         let client = if surface == ExportSurface::Enrichment { Client::new(ClientKind::Anyone) } else { client };
-        let situation = situation.with_destination(ExportDestination::Surface(surface));
-        Self { question: PolicyAction::Export, marking, principal: Principal::Client(client), situation }
-    }
-
-    /// The input for exporting to a client's language-model assistant. Rules see the surface `assistant`.
-    pub fn export_to_assistant(marking: MarkingClass, client: Client, situation: DecisionContext) -> Self {
-        let situation = situation.with_destination(ExportDestination::Assistant);
+        let situation = DecisionContext { surface: Some(surface), ..situation };
         Self { question: PolicyAction::Export, marking, principal: Principal::Client(client), situation }
     }
 
@@ -146,9 +139,9 @@ impl DecisionInput {
             (PolicyAction::Release | PolicyAction::Admit | PolicyAction::Withdraw, Principal::Hub(_))
             | (PolicyAction::Relay, Principal::Carrier(_))
             | (PolicyAction::Serve | PolicyAction::Train | PolicyAction::Read, Principal::Client(_)) => true,
-            (PolicyAction::Export, Principal::Client(client)) => match self.situation.destination() {
-                Some(ExportDestination::Surface(ExportSurface::Enrichment)) => client.kind == ClientKind::Anyone,
-                destination => destination.is_some(),
+            (PolicyAction::Export, Principal::Client(client)) => match self.situation.surface {
+                Some(ExportSurface::Enrichment) => client.kind == ClientKind::Anyone,
+                surface => surface.is_some(),
             },
             _ => false,
         }

@@ -64,6 +64,7 @@ pub mod plan;
 pub mod release;
 pub mod render;
 pub mod replay;
+pub mod sharing;
 pub mod source;
 mod statement;
 pub mod why_not;
@@ -76,6 +77,6 @@ pub use input::{
     Client, ClientKind, DecisionContext, DecisionInput, DetectorFindings, ExportSurface, HubPrincipal, Lane,
     MarkingClass, ObjectFacts, PolicyAction, Principal,
 };
-pub use plan::{Addressing, DeliveryMode, Recipient, ReleasePlan, plan_release_in};
+pub use plan::{Addressing, Ceiling, DeliveryMode, Recipient, ReleasePlan, plan_release_in};
 pub use replay::{BundleSet, ReplayResult, replay};
 pub use source::{PolicySourceText, SourceError};

@@ -24,6 +24,7 @@ use crate::release::{ReleaseAudit, ReleaseError};
 
 pub use self::build::plan_release_in;
 pub use crate::decision::CONTAINER_HELD;
+pub use crate::release::Ceiling;
 
 /// A possible recipient: one row of a roster snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,10 +61,13 @@ pub struct Addressing {
     /// `--only`: release to addressed hubs only.
     #[n(2)]
     pub only: bool,
+    /// What the addressed hubs may get because they are addressed. `None` if a person addressed this very version.
+    #[n(3)]
+    pub ceiling: Option<Ceiling>,
 }
 
 /// Who publishes, when and how urgently.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReleaseOrigin {
     /// The publishing hub, which is excluded from the recipients.
     pub hub: HubId,
@@ -73,6 +77,8 @@ pub struct ReleaseOrigin {
     pub now: UnixSeconds,
     /// The priority.
     pub lane: Lane,
+    /// Where the object came from, such as `feed:open`. Rules read `None` as `operators`.
+    pub source: Option<String>,
 }
 
 /// How a view (the part of an object released to a set of hubs) is delivered.

@@ -6,12 +6,13 @@ use std::fmt;
 use cresset_protocol::codec::{self, CodecError};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, PlanDigest, PolicyDigest, RosterDigest, UnixSeconds};
 use cresset_protocol::limits::{ATTRIBUTES_MAX, HUBS_MAX, RELEASE_AUDIT_BYTES_MAX};
+use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::Tlp;
 use minicbor::{Decode, Decoder, Encode};
 use thiserror::Error;
 
 use crate::decision::{OUTSIDE_HISTORY_GRANT, Obligation, Outcome};
-use crate::engine::{ENGINE_VERSION, HISTORY_ENGINE_VERSION};
+use crate::engine::{ENGINE_VERSION, HISTORY_SUFFIX, TERMS_SUFFIX};
 use crate::input::{CarrierScope, DecisionContext, DecisionInput, HubPrincipal, MarkingClass, ObjectFacts};
 
 /// The whole decision table of one publish call.
@@ -63,6 +64,33 @@ pub struct ReleaseAudit {
     /// The [`crate::detectors::DETECTORS_VERSION`] that produced the findings in `classes`.
     #[n(14)]
     pub detectors: String,
+    /// Recorded only if somebody is addressed and a class is above it.
+    #[n(15)]
+    pub ceiling: Option<Ceiling>,
+}
+
+/// Bounds what addressing grants. A class above the ceiling is decided as if no hub and no group were addressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Ceiling {
+    /// The strictest label that is covered.
+    #[n(0)]
+    pub tlp: Tlp,
+    /// Whether classes with a default label are covered.
+    #[n(1)]
+    pub covers_unlabelled: bool,
+    /// Whether raw telemetry and victims' notifications are covered.
+    #[n(2)]
+    pub covers_telemetry: bool,
+}
+
+impl Ceiling {
+    /// Whether addressing counts for this class in an object of this kind.
+    pub fn covers(&self, class: &MarkingClass, kind: ObjectKind) -> bool {
+        class.tlp <= self.tlp
+            && (self.covers_unlabelled || !class.tlp_is_default)
+            && (self.covers_telemetry || kind == ObjectKind::Intelligence)
+    }
 }
 
 /// Consecutive units of one class.
@@ -146,7 +174,7 @@ impl ReleaseAudit {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, ReleaseError> {
         let audit: Self =
             codec::decode(bytes, RELEASE_AUDIT_BYTES_MAX).map_err(|error| match read_engine_version(bytes) {
-                Some(engine) if ![ENGINE_VERSION, HISTORY_ENGINE_VERSION].contains(&engine) => {
+                Some(engine) if strip_engine_suffixes(engine) != ENGINE_VERSION => {
                     ReleaseError::OtherEngine(engine.to_owned())
                 }
                 _ => error.into(),
@@ -157,7 +185,17 @@ impl ReleaseAudit {
 
     /// Whether this is a release of [history](crate::history).
     pub fn is_history(&self) -> bool {
-        self.engine == HISTORY_ENGINE_VERSION
+        self.engine.ends_with(HISTORY_SUFFIX)
+    }
+
+    /// The ceiling of the addressing, if it made a difference.
+    pub fn ceiling(&self) -> Option<Ceiling> {
+        self.ceiling
+    }
+
+    /// Whether the table records a source or a ceiling.
+    pub(crate) fn has_terms(&self) -> bool {
+        self.ceiling.is_some() || self.situation.object.source.is_some()
     }
 
     /// The context that the rules see.
@@ -190,8 +228,13 @@ impl ReleaseAudit {
     /// The input of one decision, rebuilt.
     pub fn input(&self, class: u32, recipient: usize) -> Option<DecisionInput> {
         let marking = self.classes.get(usize::try_from(class).ok()?)?.clone();
-        let hub = self.recipients.get(recipient)?.clone();
-        Some(DecisionInput::release(marking, hub, self.build_decision_context()))
+        let mut hub = self.recipients.get(recipient)?.clone();
+        let mut context = self.build_decision_context();
+        if self.ceiling.is_some_and(|ceiling| !ceiling.covers(&marking, context.object.kind)) {
+            hub.named = false;
+            context.addressed_groups.clear();
+        }
+        Some(DecisionInput::release(marking, hub, context))
     }
 
     /// The marking classes released to a recipient. Empty if the object's top-level unit is withheld, as all others depend on it.
@@ -273,10 +316,12 @@ impl ReleaseAudit {
             only: *only,
             addressed_groups: addressed_groups.clone(),
             exercise: *exercise,
-            object: ObjectFacts { kind: object.kind, ..ObjectFacts::default() },
+            object: ObjectFacts { kind: object.kind, source: object.source.clone(), ..ObjectFacts::default() },
             ..DecisionContext::new(*now, *own_country)
         };
         require_consistent(self.situation == expected, "the decision context is invalid for a release")?;
+        let names_terms = self.engine.contains(TERMS_SUFFIX);
+        require_consistent(self.has_terms() == names_terms, "the engine's name does not match the source and ceiling")?;
 
         let container = self.container_class().and_then(|class| self.classes.get(class as usize));
         let is_flag_consistent = container.is_some_and(|container| container.exercise == *exercise);
@@ -296,6 +341,12 @@ impl ReleaseAudit {
             "`answers` contains a duplicate",
         )
     }
+}
+
+/// The evaluator's name in a table's engine version.
+pub(crate) fn strip_engine_suffixes(engine: &str) -> &str {
+    let engine = engine.strip_suffix(HISTORY_SUFFIX).unwrap_or(engine);
+    engine.strip_suffix(TERMS_SUFFIX).unwrap_or(engine)
 }
 
 /// Reads only the engine version, which is the first field in every version of the format.

@@ -12,7 +12,7 @@ use cresset_protocol::ids::{HubId, PolicyDigest};
 
 use crate::bundle::PolicyBundle;
 use crate::engine::Engine;
-use crate::release::{RecordedDecision, ReleaseAudit};
+use crate::release::{RecordedDecision, ReleaseAudit, strip_engine_suffixes};
 
 /// An engine that decisions can be replayed with.
 struct Evaluator {
@@ -112,7 +112,7 @@ pub fn replay(audit: &ReleaseAudit, bundles: &BundleSet) -> ReplayResult {
     if let Err(error) = audit.check() {
         return ReplayResult::Malformed { reason: error.to_string() };
     }
-    let engine = audit.engine.strip_suffix("+history").unwrap_or(&audit.engine);
+    let engine = strip_engine_suffixes(&audit.engine);
     match EVALUATORS.iter().find(|evaluator| evaluator.name == engine) {
         Some(evaluator) => (evaluator.replay)(audit, bundles),
         None => ReplayResult::NotReplayed { reason: format!("decided by engine `{}`", audit.engine) },

@@ -1,4 +1,4 @@
-//! Reads Cedar source text from a file or directory.
+//! Reads Cedar files and the sharing table from a file or directory.
 //!
 //! The only module of this crate that reads files.
 
@@ -9,12 +9,15 @@ use std::path::{Path, PathBuf};
 use thiserror::Error;
 
 use crate::bundle::{BUNDLE_BYTES_MAX, Layer, PolicyBundle};
+use crate::sharing::{self, SharingError};
 
 /// Maximum number of files in a source.
 pub const SOURCE_FILES_MAX: usize = 64;
 /// Maximum total size of a source's text. The rest of a bundle is reserved for its schema and name.
 pub const SOURCE_BYTES_MAX: usize = BUNDLE_BYTES_MAX / 2;
 const EXTENSION: &str = "cedar";
+/// The name of the sharing table in a directory of policies.
+pub const SHARING_FILE: &str = "sharing.toml";
 
 /// The text of one or several files, in order of their names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,13 +28,13 @@ pub struct PolicySourceText {
 }
 
 impl PolicySourceText {
-    /// Reads a file, or every `*.cedar` file of a directory.
+    /// Reads a file, or the `*.cedar` files and the sharing table of a directory. Any `*.toml` file that is named is a table.
     ///
     /// # Errors
-    /// A file is unreadable, not UTF-8 or too large, or the directory has no policy files or too many.
+    /// A file is unreadable, not UTF-8 or too large, the table has a mistake, or the directory has no policy files or too many.
     pub fn read(path: &Path) -> Result<Self, SourceError> {
         let mut source = Self::default();
-        let files = if path.is_dir() { files(path, EXTENSION)? } else { vec![path.to_owned()] };
+        let files = if path.is_dir() { list_policy_files(path)? } else { vec![path.to_owned()] };
         if files.is_empty() {
             return Err(SourceError::Empty { path: path.to_owned() });
         }
@@ -62,7 +65,14 @@ impl PolicySourceText {
         let bytes_left = SOURCE_BYTES_MAX - self.text.len();
         let mut text = String::new();
         File::open(path).map_err(read_error)?.take(bytes_left as u64).read_to_string(&mut text).map_err(read_error)?;
-        if text.len() == bytes_left {
+        let is_cut_off = text.len() == bytes_left;
+
+        // Editors on Windows begin a file with a byte order mark.
+        let mut text = text.trim_start_matches('\u{feff}').to_owned();
+        if !is_cut_off && path.extension().is_some_and(|extension| extension == "toml") {
+            text = sharing::compile(&text).map_err(|source| SourceError::Table { path: path.to_owned(), source })?;
+        }
+        if is_cut_off || text.len() >= bytes_left {
             return Err(SourceError::TooLarge { path: path.to_owned() });
         }
 
@@ -73,6 +83,12 @@ impl PolicySourceText {
         }
         Ok(())
     }
+}
+
+fn list_policy_files(directory: &Path) -> Result<Vec<PathBuf>, SourceError> {
+    let mut found = files(directory, EXTENSION)?;
+    found.extend(files(directory, "toml")?.into_iter().filter(|path| path.ends_with(SHARING_FILE)));
+    Ok(found)
 }
 
 /// The files in a directory that have this extension, sorted by name.
@@ -107,8 +123,10 @@ pub enum SourceError {
         /// The I/O error.
         source: io::Error,
     },
+    #[error("`{}` has a mistake", path.display())]
+    Table { path: PathBuf, source: SharingError },
     /// No policies.
-    #[error("no file in `{}` ends in .{EXTENSION}", path.display())]
+    #[error("`{}` has no {SHARING_FILE}, and no file in it ends in .{EXTENSION}", path.display())]
     Empty {
         /// The directory.
         path: PathBuf,

@@ -69,8 +69,13 @@ impl PlannedEvent {
             pq: PqCustody::Token,
             refused_by: BTreeSet::new(),
         };
-        let origin =
-            ReleaseOrigin { hub: HubId([1; 16]), country: country("AT"), now: UnixSeconds(9), lane: Lane::Normal };
+        let origin = ReleaseOrigin {
+            source: None,
+            hub: HubId([1; 16]),
+            country: country("AT"),
+            now: UnixSeconds(9),
+            lane: Lane::Normal,
+        };
         let addressing = Addressing { to: to.iter().copied().collect(), ..Addressing::default() };
         let plan = plan_release_in(&MispSchema, &ENGINE, &object, &[recipient], &addressing, &origin).unwrap();
         Self { object, repeats, plan }

@@ -52,7 +52,7 @@ impl AlertService {
         if to.contains(&self.hub.id()) {
             faults.add("to", "must not include this hub");
         }
-        Addressing { only: !to.is_empty() || !groups.is_empty(), to, groups }
+        Addressing { only: !to.is_empty() || !groups.is_empty(), to, groups, ceiling: None }
     }
 
     pub(crate) fn plan_release(

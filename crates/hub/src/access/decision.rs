@@ -194,7 +194,8 @@ impl AccessDecider<'_> {
             obligations.extend(self.evaluate_policy(&training)?);
         }
         if self.output.is_assistant() {
-            let assistant = DecisionInput::export_to_assistant(class.clone(), client.clone(), context.clone());
+            let assistant =
+                DecisionInput::export(class.clone(), client.clone(), ExportSurface::Assistant, context.clone());
             obligations.extend(self.evaluate_policy(&assistant)?);
         }
 

@@ -384,6 +384,7 @@ fn evaluate_ingress_policy(
             kind: stated_kind_in(schema, view.units()),
             // So far only the sender has signed this entry. Other hubs confirm it later.
             anchoring: Some(Anchoring::Signed),
+            source: None,
         },
         // A refusal is final, so a clock that is ahead must not make the object look expired.
         ..DecisionContext::new(ingest.log.confirmed_now(), this_hub.country).with_direct_delivery(is_direct)

@@ -8,6 +8,7 @@ use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::group::{GroupError, open_group_document};
 use cresset_federation::{Partner, Partners};
 use cresset_network::transport;
+use cresset_policy::sharing::group_alias;
 use cresset_protocol::ids::{ConsortiumId, GroupId, HubId, KeyPeriod, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::chain::RosterChain;
@@ -136,6 +137,18 @@ impl MembershipSnapshot {
     /// Groups that a hub is in, as far as this hub knows.
     pub fn groups_of(&self, hub: &HubEntry) -> BTreeSet<GroupId> {
         self.groups.values().filter(|group| group.has_member(hub)).map(|group| group.id).collect()
+    }
+
+    /// The groups of a hub, also under the aliases by which limits name them. A name that two groups share stands for neither.
+    pub(crate) fn groups_and_aliases_of(&self, hub: &HubEntry) -> BTreeSet<GroupId> {
+        let mut ids = BTreeSet::new();
+        for group in self.groups.values().filter(|group| group.has_member(hub)) {
+            ids.extend([group.id, group_alias(&group.id.to_string())]);
+            if self.groups.values().filter(|other| other.name == group.name).count() == 1 {
+                ids.insert(group_alias(&group.name));
+            }
+        }
+        ids
     }
 
     /// Groups that list a hub but exclude it because of where it keeps its post-quantum keys.

@@ -21,7 +21,8 @@ use crate::bundle::{Layer, PolicyBundle};
 use crate::cedar::{CLASS, CONTENT, EntityBuilder};
 use crate::decision::{Obligation, Rule};
 use crate::input::words::PolicyEnum;
-use crate::input::{Anchoring, CarrierScope, ClientKind, ExportDestination, Lane, PersonalData, PolicyAction, Sector};
+use crate::input::{Anchoring, CarrierScope, ClientKind, ExportSurface, Lane, PersonalData, PolicyAction, Sector};
+use crate::sharing::{self, SharingTable};
 
 const RELAY: &str = PolicyAction::Relay.action();
 const WITHDRAW: &str = PolicyAction::Withdraw.action();
@@ -60,9 +61,10 @@ impl EngineBuilder {
     /// Starts building a Cedar policy engine that has no policies yet. Of `baseline`, the built-in rule set, it
     /// takes only the schema, which declares the attributes that rules may use. Fails if that cannot be parsed.
     pub(crate) fn new(baseline: &PolicyBundle) -> Result<Self, EngineError> {
-        // The attribute `history` is newer than the schema, and is patched in here. Editing the schema itself would
+        // `history` and `source` are newer than the schema, and are patched in here. Editing the schema itself would
         // change the baseline's digest, by which existing logs and saved decisions refer to it.
         let schema_text = baseline.schema.replacen("type Release = {", "type Release = { history: Bool,", 1);
+        let schema_text = schema_text.replacen("entity CtiObject = {", "entity CtiObject = { source: String,", 1);
         let (schema, _warnings) =
             Schema::from_cedarschema_str(&schema_text).map_err(|e| build_policy_text_error(baseline, e))?;
 
@@ -87,6 +89,8 @@ impl EngineBuilder {
             schema_digest: baseline.schema_digest(),
             reads_clock: false,
             reads_anchoring: false,
+            reads_source: false,
+            sharing: SharingTable::default(),
             mentions_sector: false,
             mentions_public_body: false,
             schema,
@@ -108,6 +112,14 @@ impl EngineBuilder {
     pub(crate) fn add_bundle(&mut self, bundle: &PolicyBundle) -> Result<(), EngineError> {
         if let Some(excess) = bounds::find_exceeded_limit(&bundle.policies) {
             return Err(build_policy_text_error(bundle, excess));
+        }
+
+        let table = sharing::read_embedded(&bundle.policies).map_err(|e| build_policy_text_error(bundle, e))?;
+        if table != SharingTable::default() {
+            if bundle.layer != Layer::National {
+                return Err(build_policy_text_error(bundle, "only a hub's national policy can have a sharing.toml"));
+            }
+            self.engine.sharing = table;
         }
 
         let parsed: PolicySet =
@@ -208,6 +220,7 @@ impl EngineBuilder {
         self.engine.reads_clock |=
             reads_attribute(policy, "context", "now") || reads_attribute(policy, "resource", "logged");
         self.engine.reads_anchoring |= reads_attribute(policy, "resource", "anchoring");
+        self.engine.reads_source |= reads_attribute(policy, "resource", "source");
 
         // Search the whole rule, because it can reach the principal through any expression.
         let whole_rule = policy.to_string();
@@ -470,7 +483,7 @@ impl ValidValues {
             // The reason why data is held for review, which is empty if it is not held.
             ("resource", "held") => Self::WordsOrNone(HeldReason::WORDS),
             ("context", "lane") => Self::Words(Lane::WORDS),
-            ("context", "surface") => Self::Words(ExportDestination::WORDS),
+            ("context", "surface") => Self::Words(ExportSurface::WORDS),
 
             // These have no fixed list, so only their form is checked.
             ("principal", "country" | "jurisdiction")

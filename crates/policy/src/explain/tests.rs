@@ -57,8 +57,13 @@ fn table(engine: &Engine, object: &CtiObject, addressing: &Addressing) -> Releas
         pq: PqCustody::Token,
         refused_by: BTreeSet::new(),
     };
-    let origin =
-        ReleaseOrigin { hub: HubId([1; 16]), country: Country::parse("AT").unwrap(), now: NOW, lane: Lane::Normal };
+    let origin = ReleaseOrigin {
+        source: None,
+        hub: HubId([1; 16]),
+        country: Country::parse("AT").unwrap(),
+        now: NOW,
+        lane: Lane::Normal,
+    };
     plan_release_in(&MispSchema, engine, object, &[recipient], addressing, &origin).unwrap().audit
 }
 

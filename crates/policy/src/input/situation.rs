@@ -31,8 +31,8 @@ pub struct DecisionContext {
     /// Whether the whole object is marked as exercise data.
     #[n(6)]
     pub exercise: bool,
-    /// One stored flag whose meaning depends on the action. Read it through [`Self::is_direct_delivery`],
-    /// [`Self::is_history`] or [`Self::is_for_assistant`].
+    /// One stored flag whose meaning depends on the action. Read it through [`Self::is_direct_delivery`] or
+    /// [`Self::is_history`].
     #[n(7)]
     pub direct: bool,
     /// The requester owns the object (withdraw only).
@@ -88,34 +88,6 @@ impl DecisionContext {
     pub(crate) fn with_history(self, is_history: bool) -> Self {
         Self { direct: is_history, ..self }
     }
-
-    /// For `export`: whether the destination is an assistant, which passes what it reads to a language model.
-    pub const fn is_for_assistant(&self) -> bool {
-        self.surface.is_none() && self.direct
-    }
-
-    pub(crate) fn destination(&self) -> Option<ExportDestination> {
-        if self.is_for_assistant() {
-            return Some(ExportDestination::Assistant);
-        }
-        self.surface.map(ExportDestination::Surface)
-    }
-
-    /// Sets the destination of an export.
-    pub(crate) fn with_destination(self, destination: ExportDestination) -> Self {
-        match destination {
-            ExportDestination::Surface(surface) => Self { surface: Some(surface), ..self },
-            ExportDestination::Assistant => Self { surface: None, direct: true, ..self },
-        }
-    }
-}
-
-/// The values of `context.surface`. [`ExportSurface`] cannot take another variant, because programs match on it exhaustively.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum ExportDestination {
-    Surface(ExportSurface),
-    /// An assistant, which passes what it reads to a language model.
-    Assistant,
 }
 
 /// The priority of a publish.
@@ -147,6 +119,9 @@ pub struct ObjectFacts {
     /// How widely other Member States have confirmed the object's log entry.
     #[n(3)]
     pub anchoring: Option<Anchoring>,
+    /// Where an own object came from, such as `feed:open`. Rules read `None` as `operators`.
+    #[n(4)]
+    pub source: Option<String>,
 }
 
 impl ObjectFacts {
@@ -221,10 +196,28 @@ pub enum ExportSurface {
     /// An IntelMQ pipeline.
     #[n(8)]
     Intelmq,
+    /// An assistant, which passes what it reads to a language model.
+    #[n(9)]
+    Assistant,
+    /// Mail, webhooks and early warnings.
+    #[n(10)]
+    Notify,
+    /// A MISP server, which passes on what it gets.
+    #[n(11)]
+    MispServers,
+    /// Private matching with another hub.
+    #[n(12)]
+    Matching,
+    /// A partner consortium.
+    #[n(13)]
+    Bridges,
 }
 
 impl ExportSurface {
-    /// Every surface.
+    /// The surfaces that name a way out of the organisation. Policy is asked about them besides the format.
+    pub const EXITS: [Self; 5] = [Self::Assistant, Self::Notify, Self::MispServers, Self::Matching, Self::Bridges];
+
+    /// The surfaces that name a format or a use.
     pub const ALL: [Self; 9] = [
         Self::BlockList,
         Self::IdsRules,

@@ -5,7 +5,7 @@ use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Pap, Tlp};
 
-use crate::input::{Anchoring, CarrierScope, ClientKind, ExportDestination, ExportSurface, Lane, PersonalData, Sector};
+use crate::input::{Anchoring, CarrierScope, ClientKind, ExportSurface, Lane, PersonalData, Sector};
 
 /// An enumeration that policies compare with text.
 pub(crate) trait PolicyEnum: Copy + 'static {
@@ -38,30 +38,6 @@ macro_rules! words {
     )*};
 }
 
-const ASSISTANT: &str = "assistant";
-
-impl PolicyEnum for ExportDestination {
-    const WORDS: &'static [&'static str] = &{
-        let mut words = [ASSISTANT; ExportSurface::WORDS.len() + 1];
-        words.split_at_mut(ExportSurface::WORDS.len()).0.copy_from_slice(ExportSurface::WORDS);
-        words
-    };
-
-    fn word(self) -> &'static str {
-        match self {
-            Self::Surface(surface) => surface.word(),
-            Self::Assistant => ASSISTANT,
-        }
-    }
-
-    fn from_word(word: &str) -> Option<Self> {
-        if word == ASSISTANT {
-            return Some(Self::Assistant);
-        }
-        ExportSurface::from_word(word).map(Self::Surface)
-    }
-}
-
 words! {
     Tlp { Clear "CLEAR" Green "GREEN" Amber "AMBER" AmberStrict "AMBER+STRICT" Red "RED" }
     Pap { Clear "CLEAR" Green "GREEN" Amber "AMBER" Red "RED" }
@@ -81,6 +57,7 @@ words! {
     ExportSurface {
         BlockList "block-list" IdsRules "ids-rules" Enrichment "enrichment" Csv "csv" Feed "feed"
         Misp "misp" Taxii "taxii" Csaf "csaf" Intelmq "intelmq"
+        Assistant "assistant" Notify "notify" MispServers "misp-servers" Matching "matching" Bridges "bridges"
     }
     PersonalData {
         EmailAddress "email-address" IpAddress "ip-address" Telephone "telephone" Name "name" Account "account"

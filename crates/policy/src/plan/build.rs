@@ -10,14 +10,14 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::Schema;
 
 use super::{
-    Addressing, CONTAINER_HELD, DeliveryMode, HeldUnit, HubPlan, PlanError, PlannedUnit, PlannedView, Recipient,
-    ReleaseOrigin, ReleasePlan,
+    Addressing, CONTAINER_HELD, Ceiling, DeliveryMode, HeldUnit, HubPlan, PlanError, PlannedUnit, PlannedView,
+    Recipient, ReleaseOrigin, ReleasePlan,
 };
 use crate::decision::{Decision, Obligation, Outcome, Rule};
 use crate::detectors::{DETECTORS_VERSION, Victims};
-use crate::engine::{ENGINE_VERSION, Engine, HISTORY_ENGINE_VERSION};
+use crate::engine::{ENGINE_VERSION, Engine, HISTORY_SUFFIX, TERMS_SUFFIX};
 use crate::history::HistoryScope;
-use crate::input::{CarrierScope, DecisionContext, DecisionInput, HubPrincipal, MarkingClass, ObjectFacts};
+use crate::input::{CarrierScope, DecisionContext, HubPrincipal, MarkingClass, ObjectFacts};
 use crate::release::{RecordedDecision, ReleaseAudit, ReleaseError, UnitRun};
 
 /// Decides for every recipient and marking class, and groups the outcome into views.
@@ -39,7 +39,7 @@ pub fn plan_release_in(
     }
 
     let units = build_planned_units(object)?;
-    let situation = build_context(object, addressing, origin);
+    let situation = build_context(engine, object, addressing, origin);
     let audit = build_decision_table(schema, engine, object, &units, &recipients, addressing, situation)?;
     let domain = |hub: &HubId| recipients.get(hub).map(|recipient| recipient.domain.clone()).unwrap_or_default();
     build_plan(engine, audit, units, &domain)
@@ -143,9 +143,15 @@ fn build_planned_units(object: &CtiObject) -> Result<Vec<PlannedUnit>, PlanError
     Ok(planned)
 }
 
-fn build_context(object: &CtiObject, addressing: &Addressing, origin: &ReleaseOrigin) -> DecisionContext {
+fn build_context(
+    engine: &Engine,
+    object: &CtiObject,
+    addressing: &Addressing,
+    origin: &ReleaseOrigin,
+) -> DecisionContext {
+    let source = if engine.reads_source() { origin.source.clone() } else { None };
     DecisionContext {
-        object: ObjectFacts { kind: object.kind, ..ObjectFacts::default() },
+        object: ObjectFacts { kind: object.kind, source, ..ObjectFacts::default() },
         lane: origin.lane,
         only: addressing.only,
         addressed_groups: addressing.groups.clone(),
@@ -229,17 +235,15 @@ fn build_decision_table(
         unit_classes.numbers.keys().map(|class| (class.to_bytes(), class)).collect();
 
     // Describe the recipients as the rules see them, and check the size before the costly evaluation.
-    let principals = build_principals(recipients, addressing, &classes);
+    let principals = build_principals(engine, recipients, addressing, &classes);
     check_table_fits_record(&classes, &principals)?;
 
-    // Decide who may read each class. Each distinct answer is stored once, and `indices` points to one
-    // for every class and recipient.
-    let (answers, indices) = decide_releases_and_deduplicate(engine, &classes, &principals, &situation);
+    // A ceiling that changes no input is left out, so that earlier verifiers can replay the table.
+    let is_addressed = !addressing.to.is_empty() || !addressing.groups.is_empty();
+    let matters = |ceiling: &Ceiling| is_addressed && !classes.values().all(|class| ceiling.covers(class, object.kind));
+    let ceiling = addressing.ceiling.filter(matters);
 
-    // Decide who may forward each class in encrypted form.
-    let relay = classes.values().map(|class| engine.relay(class, &situation)).collect();
-
-    let audit = ReleaseAudit {
+    let mut audit = ReleaseAudit {
         engine: ENGINE_VERSION.to_owned(),
         schema: engine.schema_digest(),
         bundles: engine.bundles().to_vec(),
@@ -250,12 +254,17 @@ fn build_decision_table(
         classes: classes.into_values().cloned().collect(),
         situation,
         recipients: principals,
-        answers,
-        decisions: indices,
-        relay,
+        answers: Vec::new(),
+        decisions: Vec::new(),
+        relay: Vec::new(),
         approval: None,
         detectors: DETECTORS_VERSION.to_owned(),
+        ceiling,
     };
+    if audit.has_terms() {
+        audit.engine.push_str(TERMS_SUFFIX);
+    }
+    audit.decide(engine, |_, _| true);
 
     // Fail now, before anything is shared, if the table could not be logged later.
     audit.check().map_err(PlanError::TooLarge)?;
@@ -263,21 +272,25 @@ fn build_decision_table(
     Ok(audit)
 }
 
-/// Decides on every class for every hub. Returns the distinct decisions, and an index into them for each pair.
-fn decide_releases_and_deduplicate(
-    engine: &Engine,
-    classes: &BTreeMap<Vec<u8>, &MarkingClass>,
-    principals: &[HubPrincipal],
-    situation: &DecisionContext,
-) -> (Vec<RecordedDecision>, Vec<u32>) {
-    let mut decisions = Vec::new();
-    for &class in classes.values() {
-        for hub in principals {
-            let input = DecisionInput::release(class.clone(), hub.clone(), situation.clone());
-            decisions.push(engine.decide(&input));
+impl ReleaseAudit {
+    /// Fills in the decisions from the table's inputs. A class and recipient that `is_granted` rejects is denied unasked.
+    fn decide(&mut self, engine: &Engine, is_granted: impl Fn(u32, &HubPrincipal) -> bool) {
+        let mut decisions = Vec::new();
+        for class in 0..self.classes.len() as u32 {
+            for (index, recipient) in self.recipients.iter().enumerate() {
+                decisions.push(match self.input(class, index) {
+                    Some(input) if is_granted(class, recipient) => {
+                        RecordedDecision::from(engine.decide(&input).as_ref())
+                    }
+                    _ => RecordedDecision::outside_history_grant(),
+                });
+            }
         }
+        (self.answers, self.decisions) = deduplicate_with_indices(decisions.into_iter());
+
+        let context = self.build_decision_context();
+        self.relay = self.classes.iter().map(|class| engine.relay(class, &context)).collect();
     }
-    deduplicate_with_indices(decisions.iter().map(|decision| RecordedDecision::from(decision.as_ref())))
 }
 
 /// The marking class of each unit of an object, deduplicated: even a million units have only a few classes.
@@ -345,12 +358,14 @@ fn check_table_fits_record(
 
 /// Converts recipients to principals. Omits groups that are irrelevant to this object, so the record does not reveal them.
 fn build_principals(
+    engine: &Engine,
     recipients: &BTreeMap<HubId, &Recipient>,
     addressing: &Addressing,
     classes: &BTreeMap<Vec<u8>, &MarkingClass>,
 ) -> Vec<HubPrincipal> {
     let marked = classes.values().flat_map(|class| class.groups.iter().flatten());
-    let relevant: BTreeSet<GroupId> = addressing.groups.iter().chain(marked).copied().collect();
+    let mut relevant: BTreeSet<GroupId> = addressing.groups.iter().chain(marked).copied().collect();
+    relevant.extend(engine.sharing().limiting_groups());
 
     let principal = |recipient: &&Recipient| HubPrincipal {
         hub: recipient.hub,
@@ -415,13 +430,10 @@ impl ReleasePlan {
         hubs: &BTreeSet<HubId>,
     ) -> Result<Self, PlanError> {
         let Self { mut audit, units, hubs: hub_plans, .. } = self;
-        HISTORY_ENGINE_VERSION.clone_into(&mut audit.engine);
+        audit.engine.push_str(HISTORY_SUFFIX);
         let granted_classes = find_granted_classes(&audit, earlier, scope);
 
-        let decisions = decide_within_grant(engine, &audit, &granted_classes, hubs);
-        let context = audit.build_decision_context();
-        (audit.answers, audit.decisions) = deduplicate_with_indices(decisions.into_iter());
-        audit.relay = audit.classes.iter().map(|class| engine.relay(class, &context)).collect();
+        audit.decide(engine, |class, to| granted_classes.contains(&class) && hubs.contains(&to.hub) && !to.named);
 
         let find_domain = |hub: &HubId| match hub_plans.iter().find(|plan| plan.hub == *hub) {
             Some(plan) => plan.domain.clone(),
@@ -429,28 +441,6 @@ impl ReleasePlan {
         };
         build_plan(engine, audit, units, &find_domain)
     }
-}
-
-/// Returns a decision for every class and recipient. All that the grant does not cover is denied without asking policy.
-fn decide_within_grant(
-    engine: &Engine,
-    audit: &ReleaseAudit,
-    granted_classes: &BTreeSet<u32>,
-    hubs: &BTreeSet<HubId>,
-) -> Vec<RecordedDecision> {
-    let context = audit.build_decision_context();
-    let mut decisions = Vec::with_capacity(audit.decisions.len());
-    for (index, class) in (0u32..).zip(&audit.classes) {
-        for recipient in &audit.recipients {
-            if granted_classes.contains(&index) && hubs.contains(&recipient.hub) && !recipient.named {
-                let input = DecisionInput::release(class.clone(), recipient.clone(), context.clone());
-                decisions.push(RecordedDecision::from(engine.decide(&input).as_ref()));
-            } else {
-                decisions.push(RecordedDecision::outside_history_grant());
-            }
-        }
-    }
-    decisions
 }
 
 /// The classes of `audit` that `scope` covers, and all of whose units were eligible in the `earlier` release.
@@ -488,7 +478,7 @@ mod tests {
         HistoryScope { group: Some(GROUP), approver: Some(Approver { user: 7, at: UnixSeconds(1) }) };
 
     fn to_group(only: bool) -> Addressing {
-        Addressing { groups: [GROUP].into(), to: [LU].into(), only }
+        Addressing { groups: [GROUP].into(), to: [LU].into(), only, ceiling: None }
     }
 
     fn history(then: &Engine, now: &Engine, addressing: &Addressing, scope: HistoryScope) -> ReleasePlan {

@@ -16,6 +16,7 @@ pub(super) const FI: HubId = HubId([4; 16]);
 
 pub(super) fn origin() -> ReleaseOrigin {
     ReleaseOrigin {
+        source: None,
         hub: AT,
         country: Country::parse("AT").unwrap(),
         now: UnixSeconds(1_790_000_000),
@@ -98,7 +99,7 @@ pub(super) fn plan(object: &CtiObject, addressing: &Addressing) -> ReleasePlan {
 }
 
 pub(super) fn to_lu_and_group() -> Addressing {
-    Addressing { groups: BTreeSet::from([GROUP]), to: BTreeSet::from([LU]), only: false }
+    Addressing { groups: BTreeSet::from([GROUP]), to: BTreeSet::from([LU]), ..Addressing::default() }
 }
 
 pub(super) fn hub(plan: &ReleasePlan, hub: HubId) -> &HubPlan {

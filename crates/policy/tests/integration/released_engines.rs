@@ -126,6 +126,7 @@ fn table(engine: &Engine, inputs: &[DecisionInput]) -> ReleaseAudit {
         decisions.push(answers.iter().position(|known| *known == answer).unwrap() as u32);
     }
     ReleaseAudit {
+        ceiling: None,
         engine: ENGINE_VERSION.to_owned(),
         schema: engine.schema_digest(),
         bundles: engine.bundles().to_vec(),

@@ -74,7 +74,13 @@ fn plan(object: &CtiObject, bundles: &[PolicyBundle], to: &[HubId]) -> ReleasePl
         pq: PqCustody::Token,
         refused_by: BTreeSet::new(),
     };
-    let origin = ReleaseOrigin { hub: AT, country: country("AT"), now: UnixSeconds(1_790_000_000), lane: Lane::Normal };
+    let origin = ReleaseOrigin {
+        source: None,
+        hub: AT,
+        country: country("AT"),
+        now: UnixSeconds(1_790_000_000),
+        lane: Lane::Normal,
+    };
     let addressing = Addressing { to: to.iter().copied().collect(), ..Addressing::default() };
     plan_release_in(&MispSchema, &Engine::with_bundles(bundles).unwrap(), object, &[recipient], &addressing, &origin)
         .unwrap()

@@ -150,7 +150,8 @@ impl<'a> Planner<'a> {
             service.log.urgency.record_urgent_work();
         }
         let lane = if parameters.urgent { Lane::Urgent } else { Lane::Normal };
-        let origin = ReleaseOrigin { hub: service.me, country: own.country, now: service.log.now(), lane };
+        let origin =
+            ReleaseOrigin { source: None, hub: service.me, country: own.country, now: service.log.now(), lane };
         let recipients = list_possible_recipients(snapshot, &service.me);
         Ok(Self { service, engine, roster: snapshot.roster.digest(), recipients, origin })
     }
@@ -208,7 +209,7 @@ pub fn list_possible_recipients(snapshot: &MembershipSnapshot, me: &HubId) -> Ve
             domain: hub.domain.clone(),
             status: snapshot.status(hub),
             roles: hub.roles.clone(),
-            groups: snapshot.groups_of(hub),
+            groups: snapshot.groups_and_aliases_of(hub),
             pq: hub.pq,
             refused_by: snapshot.groups_rejecting_hub_key_storage(hub),
         })

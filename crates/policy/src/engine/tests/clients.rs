@@ -98,7 +98,7 @@ fn a_national_rule_excludes_assistants_and_no_other_surface() {
     let ask = |engine: &Engine, surface| {
         engine.decide(&DecisionInput::export(class.clone(), Client::ORGANISATION, surface, situation()))
     };
-    let assistant = DecisionInput::export_to_assistant(class.clone(), Client::ORGANISATION, situation());
+    let assistant = DecisionInput::export(class.clone(), Client::ORGANISATION, ExportSurface::Assistant, situation());
     assert!(baseline.decide(&assistant).is_permit());
     assert_eq!(law.decide(&assistant).rule().unwrap().id, "no-assistants");
     assert!(ask(&law, ExportSurface::Misp).is_permit());

@@ -160,6 +160,7 @@ impl<'a> ImportFilter<'a> {
                 origin: Some(OriginHub { hub: hub.id, country: hub.country }),
                 logged: Some(origin.time),
                 anchoring: Some(Anchoring::Signed),
+                source: None,
             },
             ..DecisionContext::new(self.service.log.now(), self.own_country)
         };
