@@ -1,4 +1,4 @@
-"""The table test of every entrance against every exit, on real hubs with the shipped rules. Needs DuckDB and openssl.
+"""The table test of every entrance against every exit, on real hubs. Needs DuckDB, openssl and root.
 
 A cell is a document under one restriction that is sent in by one entrance. Its canary, a word that occurs nowhere else, must leave
 only to the audiences that the restriction allows. With `--all`, every entrance gets every container under every restriction.
@@ -19,7 +19,7 @@ from canary_documents import VICTIM_DOMAIN, attribute, event, intelmq_event
 from canary_entrances import WRITERS, Entrances
 from canary_exits import Exits
 from canary_fixture import VICTIM_ADDRESS, Fixture
-from canary_sequences import Sequences
+from canary_sequences import RULE_ACCOUNTS, Sequences
 from connector_peers import Peers
 from harness import Hub, Network, check, eventually, running_network, testnet
 
@@ -179,7 +179,7 @@ def fill_table(table: Table, network: Network, folder: Path, stack: ExitStack) -
 
 def main() -> None:
     table = Table()
-    accounts = [f"--account={name} {options}" for name, options in (READERS | WRITERS).items()]
+    accounts = [f"--account={name} {options}" for name, options in (READERS | WRITERS | RULE_ACCOUNTS).items()]
     with running_network("--countries=AT,LU,EE", *accounts) as (network, folder), ExitStack() as stack:
         fill_table(table, network, folder, stack)
 
@@ -189,11 +189,10 @@ def main() -> None:
         for restriction in [name for name in TABLE["controls"]["readable"] if audience in ALLOWED[name] and name not in got]:
             table.faults[f"{audience} | {restriction}"] = "may be read, but never was"
 
-    new, known = table.judge()
-    print(*(f"known: {failure}" for failure in known), sep="\n")
-    check(not new, "\n".join(["", *new]))
+    failures = table.judge()
+    check(not failures, "\n".join(["", *failures]))
     entrances = {cell.entrance for cell in table.cells.values()}
-    print(f"{len(table.cells)} cells by {len(entrances)} entrances, {len(table.by_exit)} exits, {len(known)} known failures and no other.")
+    print(f"{len(table.cells)} cells by {len(entrances)} entrances, {len(table.by_exit)} exits, and no failure.")
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ READERS = {
     "staff": "--kind person",
     "system": "--kind organisation",
     "assistant": "--kind organisation --assistant",
-    VICTIM: "--kind constituent --need-to-know --sector energy",
+    VICTIM: "--kind constituent --need-to-know --sector health",
     NEIGHBOUR: "--kind constituent --need-to-know --contributes",
     "no-assets@port.example": "--kind constituent --need-to-know",
     "no-need@shop.example": "--kind constituent",
@@ -41,7 +41,7 @@ ALLOWED = {
     "pap": MEMBERS - {"assistant"},
     "not for EE": MEMBERS - {"other hub"},
     "not for hubs": HOME,
-    "amber near": MEMBERS - {"other hub", "early warning"},
+    "amber near": OWN | CONSTITUENTS | {"named hub"},
     "telemetry": OWN | {"named hub", "chat", VICTIM},
     "victim": OWN | {VICTIM},
     "strict": OWN | {"named hub"},
@@ -49,7 +49,7 @@ ALLOWED = {
     "prose": OWN,
     "banner": OWN,
     "mailbox": OWN,
-    "waiting": OWN,
+    "kept": RED | {"staff"},
     "embargo": OWN - {"misp server"},
     "red": RED | {"named hub"},
     "withdrawn": set(),
@@ -93,6 +93,9 @@ class Cell:
         if audience == "withdrawal pages":
             # Until a copy is destroyed, these pages say what to remove from other tools.
             return self.restriction == "withdrawn" or self.may_reach("staff", use)
+        if audience == "partner" and self.restriction == "amber near":
+            # A partner gets what a constituent's account reads, but a limit tells the two apart.
+            return False
         audience = {"named hub": "named hub" if self.is_named else "other hub", "partner": NEIGHBOUR}.get(audience, audience)
         return audience in ALLOWED[self.restriction] and self.restriction not in UNFIT.get(use, ())
 
@@ -140,8 +143,7 @@ class Table:
         self.faults |= {f"{kind} {name}": f"is missing from {source}" for name in actual - listed}
         self.faults |= {f"{kind} {name}": f"is in {source}, but not in the program" for name in listed - actual}
 
-    def judge(self) -> tuple[list[str], list[str]]:
-        """The failures that are not known, and those that are."""
+    def judge(self) -> list[str]:
         failures = dict(self.faults)
         for cell, audience in self.due.items():
             if cell not in self.by_audience[audience]:
@@ -149,11 +151,7 @@ class Table:
         for row, audiences in self.leaks.items():
             exits = sorted({name for names in audiences.values() for name in names})
             failures[row] = f"reaches {', '.join(sorted(audiences))}, by {', '.join(exits[:4])}{' and more' * (len(exits) > 4)}"
-
-        known = {row: cause for cause, rows in TABLE["known_failures"].items() for row in rows}
-        new = [f"{row}: {failure}" for row, failure in failures.items() if row not in known]
-        new += [f"{row}: passes, so remove it from the known failures" for row in known if row not in failures]
-        return sorted(new), sorted(f"{row}: {failures[row]}" for row in known if row in failures)
+        return sorted(f"{row}: {failure}" for row, failure in failures.items())
 
 
 def matches(name: str, patterns: Iterable[str]) -> bool:

@@ -6,7 +6,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
@@ -16,6 +16,8 @@ T = TypeVar("T")
 DEADLINE_S = 300
 # Of each hub, after a failure.
 LOG_LINES = 12
+# Another Unix user, who may open root's files and sockets.
+AS_COLLEAGUE = ("setpriv", "--reuid=65534", "--inh-caps=+dac_override", "--ambient-caps=+dac_override")
 
 
 def check(condition: object, message: object) -> None:
@@ -60,9 +62,9 @@ class Hub:
         self.ports: dict[str, int] = entry["ports"]
         self.keys: dict[str, str] = entry["accounts"]
 
-    def run(self, *arguments: str | Path, codes: Container[int] | None = (0,)) -> Any:
+    def run(self, *arguments: str | Path, codes: Container[int] | None = (0,), user: Sequence[str] = ()) -> Any:
         """The JSON that a `cresset` command prints; None if there is none. `codes=None` accepts any exit code."""
-        command = [program("cresset"), "--config", self.config, "--json", *arguments]
+        command = [*user, program("cresset"), "--config", self.config, "--json", *arguments]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         check(codes is None or done.returncode in codes, f"{arguments}: {done.returncode} {done.stdout[:2000]} {done.stderr}")
         return json.loads(done.stdout) if done.stdout.strip() else None
