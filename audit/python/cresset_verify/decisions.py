@@ -15,6 +15,7 @@ from .shapes import Answer, DecisionTable, Label, Marking, PolicyBundle, Release
 from .verdict import Fault, Verdict, require
 
 ENGINES = {"cedar-policy/4.14 cresset-policy/3"}
+TERMS_SUFFIX = "+terms"
 CONSORTIUM_LAYER, SECOND_PERSON = 1, 1
 EXERCISE = 9
 ATTRIBUTES_MAX = 2**22
@@ -60,7 +61,7 @@ def permitted_views(
     if not isinstance(item, dict):
         raise Fault("malformed decision table")
     engine = cbor.read(str, item.get(0)).removesuffix(history.ENGINE_SUFFIX)
-    require(engine in ENGINES, "the decisions are of an unknown engine", Verdict.INCOMPLETE)
+    require(engine.removesuffix(TERMS_SUFFIX) in ENGINES, "the decisions are of an unknown engine", Verdict.INCOMPLETE)
     table = cbor.read(DecisionTable, item)
     _check_form(table)
     about = table.uuid, table.version, table.bundles
@@ -86,7 +87,9 @@ def permitted_views(
 def _check_form(table: DecisionTable) -> None:
     classes, used = range(len(table.classes)), [run.marking_class for run in table.runs]
     answers = [(answer.permit, tuple(answer.rules), tuple(answer.obligations)) for answer in table.answers]
+    source = table.situation.facts.source if table.situation.facts else None
     rules = (
+        (TERMS_SUFFIX in table.engine) == (table.ceiling is not None or source is not None),
         ascending(map(cbor.encode, table.classes)) and ascending(hub.id for hub in table.recipients),
         all(hub.named == (hub.id in table.named) for hub in table.recipients),
         set(used) == set(classes) and all(a != b for a, b in pairwise(used)),

@@ -548,6 +548,15 @@ class PolicyBundle:
 
 
 @dataclass
+class ObjectFacts:
+    kind: Literal[1, 2] | None
+    owner: object | None
+    logged: int | None
+    anchoring: int | None
+    source: str | None
+
+
+@dataclass
 class Situation:
     now: int
     lane: Literal[0, 1]
@@ -558,7 +567,7 @@ class Situation:
     exercise: bool
     direct: bool
     owner: bool
-    facts: object | None
+    facts: ObjectFacts | None
     surface: int | None
     hub: Id | None
 
@@ -622,6 +631,13 @@ class HistoryRecord:
 
 
 @dataclass
+class Ceiling:
+    tlp: Tlp
+    covers_unlabelled: bool
+    covers_telemetry: bool
+
+
+@dataclass
 class DecisionTable:
     engine: str
     schema: Hash
@@ -638,6 +654,7 @@ class DecisionTable:
     relay: list[Relay]
     approval: Approval | None
     detectors: str
+    ceiling: Ceiling | None
 
 
 # transfer.cddl and attachment.cddl

@@ -3,6 +3,8 @@
 
 use cresset_audit::report::Report;
 use cresset_audit::verdict::Verdict;
+use cresset_policy::Ceiling;
+use cresset_protocol::codec;
 use cresset_protocol::envelope::{Addressing, RelayScope};
 use cresset_protocol::ids::AudienceId;
 use cresset_protocol::object::marking::{Marking, Tlp};
@@ -154,4 +156,30 @@ fn an_erased_leaf_does_not_stand_in_for_another_view() {
         story.erase(view);
     });
     expect(&report, Verdict::Invalid, "includes hub");
+}
+
+#[test]
+fn the_engine_has_its_suffix_exactly_where_a_source_or_ceiling_is_recorded() {
+    let replayed = |suffix: &str, source: Option<&str>, ceiling: Option<Ceiling>| {
+        let mut story = AuditFixture::begin();
+        let mut plan = story.plan();
+        plan.audit.engine.push_str(suffix);
+        plan.audit.situation.object.source = source.map(str::to_owned);
+        plan.audit.ceiling = ceiling;
+
+        // `to_bytes` would refuse an inconsistent table.
+        story.publish_as(&plan, &codec::encode(&plan.audit), plan.views.len() as u32);
+        audit(&mut story, &[0])
+    };
+    let up_to = |tlp| Some(Ceiling { tlp, covers_unlabelled: false, covers_telemetry: false });
+
+    expect_clean(&replayed("+terms", Some("feed:open"), None), Verdict::SignedOnly);
+    expect_clean(&replayed("+terms", None, up_to(Tlp::Red)), Verdict::SignedOnly);
+    expect(&replayed("+terms", None, up_to(Tlp::Amber)), Verdict::Invalid, "but evaluates to");
+
+    for report in
+        [replayed("+terms", None, None), replayed("", Some("feed:open"), None), replayed("", None, up_to(Tlp::Red))]
+    {
+        assert_eq!(report.verdict, Verdict::Invalid, "{}", report.to_text());
+    }
 }
