@@ -27,8 +27,8 @@ struct CanaryTable {
 fn commands_of_action(action: &Action) -> &'static [&'static str] {
     use Action::*;
     match action {
-        Publish | Edit | EditWithRed | Share | AddRecipient | RaiseObject | RaiseToRed | RaiseValue
-        | FewerRecipients | RemoveValue | Embargo | Expire => &["publish"],
+        Publish | Edit | EditWithRed | EditUnaddressed | RaiseUnaddressed | Share | AddRecipient | RaiseObject
+        | RaiseToRed | RaiseValue | FewerRecipients | RemoveValue | Embargo | Expire => &["publish"],
         Note => &["object note add"],
         CaseEntry => &["case open", "case add"],
         Comment => &["report pin", "report comment"],
@@ -47,6 +47,8 @@ fn commands_of_disturbance(disturbance: &Disturbance) -> &'static [&'static str]
         }
         Review | Refusal => &["policy adopt", "policy rollback", "review approve"],
         Rejection => &["review reject"],
+        Approval | ApprovalAfterRestore | Recall | StandingRule => &["policy adopt", "inbox approve"],
+        Denial => &["inbox reject"],
         EmergencyStop => &["sharing stop", "sharing start"],
         BlockOrigin | BlockRecipient => &["peer block", "peer unblock"],
         QuarantineOrigin | BreachOrigin | BreachRecipient => &["peer quarantine"],

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::hubs::{Hubs, array_items};
 use super::reference::DAYS_S;
+use super::rules::{self, User};
 use super::step::{Disturbance, Member, to_word};
 use crate::founding::{self, TestPkiAdmin};
 use crate::full_disk::FillableDisk;
@@ -59,6 +60,9 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
         EmergencyStop => hubs.run_command(member, "sharing stop --reason exercise").map(drop),
         Review | Rejection => adopt_policy(hubs, &format!("@review(\"true\") {ONLY_GREEN}")),
         Refusal => adopt_policy(hubs, ONLY_GREEN),
+        Approval | ApprovalAfterRestore | Denial => rules::SECOND_PERSON.adopt(hubs),
+        Recall => rules::LIMIT.adopt(hubs),
+        StandingRule => rules::SHARE.adopt(hubs),
         BlockOrigin => hubs.run_command(Member::Lu, "peer block AT --reason exercise").map(drop),
         BlockRecipient => hubs.run_command(Member::At, "peer block LU --reason exercise").map(drop),
         QuarantineOrigin => quarantine(hubs, member, hubs.clock.shifted.now()?),
@@ -113,6 +117,9 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
         // Lift the restrictive policy, then accept or drop the objects that it held for review.
         Review | Refusal => revert_policy_and_decide_cases(hubs, member, "release")?,
         Rejection => revert_policy_and_decide_cases(hubs, member, "drop")?,
+        Approval | ApprovalAfterRestore | Denial => answer_as_second_person(hubs, disturbance)?,
+        Recall => approve_and_drop_rule(hubs, &rules::LIMIT)?,
+        StandingRule => approve_and_drop_rule(hubs, &rules::SHARE)?,
 
         BlockOrigin => drop(hubs.run_command(Member::Lu, "peer unblock AT --reason exercise")?),
         BlockRecipient => drop(hubs.run_command(Member::At, "peer unblock LU --reason exercise")?),
@@ -180,6 +187,34 @@ fn revert_policy_and_decide_cases(hubs: &Hubs<'_>, member: Member, decision: &st
         hubs.post_to_control_socket(member, "/v1/review", request)?;
     }
     Ok(())
+}
+
+/// What waits must survive a crash or a restore, which come first.
+fn answer_as_second_person(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
+    if disturbance == Disturbance::ApprovalAfterRestore {
+        begin(hubs, Disturbance::RestoreOrigin)?;
+        end(hubs, Disturbance::RestoreOrigin)?;
+    } else {
+        begin(hubs, Disturbance::CrashOrigin)?;
+        end(hubs, Disturbance::CrashOrigin)?;
+    }
+
+    if disturbance == Disturbance::Denial {
+        rules::SECOND_PERSON.answer(hubs, User::Colleague, "reject")?;
+    } else {
+        // A machine is no first person, so its objects are still there for the operator.
+        rules::SECOND_PERSON.answer(hubs, User::Colleague, "approve")?;
+        rules::SECOND_PERSON.answer(hubs, User::Operator, "approve")?;
+    }
+
+    // It takes both to drop such a rule.
+    User::Colleague.order(hubs, &["policy", "rollback"])?;
+    User::Operator.order(hubs, &["policy", "rollback"])
+}
+
+fn approve_and_drop_rule(hubs: &Hubs<'_>, rule: &rules::Rule) -> Result<()> {
+    rule.answer(hubs, User::Colleague, "approve")?;
+    User::Operator.order(hubs, &["policy", "rollback"])
 }
 
 fn reinstate_member(hubs: &Hubs<'_>, member: Member) -> Result<()> {

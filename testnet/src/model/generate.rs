@@ -222,7 +222,7 @@ fn sampling_weight(action: Action) -> u32 {
         Erase | EraseAtRecipient | EraseFromCase | Embargo | RaiseToRed | EditWithRed | WithdrawError
         | WithdrawPersonal => 1,
         RaiseObject | FewerRecipients | Expire | CaseEntry => 2,
-        RaiseValue | Share | Note | AddRecipient => 4,
+        RaiseValue | Share | Note | AddRecipient | EditUnaddressed | RaiseUnaddressed => 4,
         Publish | Edit | RemoveValue | FalsePositive | Comment => 8,
     }
 }

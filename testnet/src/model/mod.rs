@@ -16,6 +16,7 @@ mod outputs;
 mod perform;
 mod polling;
 mod reference;
+mod rules;
 mod sequence;
 mod shrink;
 mod step;

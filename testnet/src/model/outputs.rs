@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::hubs::{Account, Hubs, Uuids, array_items};
 use super::marker::Marker;
 use super::perform::REPORT_DAYS;
-use super::reference::{Content, Label, Model, Reader};
+use super::reference::{Content, Label, Model, Reader, Visibility};
 use super::step::{Member, to_word};
 use crate::accounts::DUTY_OFFICER;
 use crate::misp::client::Client;
@@ -88,7 +88,13 @@ impl View {
             (Account::Person, Output::Search | Output::Lookup | Output::MispEvents) => Label::Red,
             _ => Label::Amber,
         };
+        let sees_kept = match (self.account, self.output) {
+            (Account::Person, Output::Search | Output::Lookup) => Visibility::Must,
+            (Account::Person, output) if output != Output::MispFeed => Visibility::May,
+            _ => Visibility::MustNot,
+        };
         Some(Reader {
+            sees_kept,
             member: self.member,
             ceiling,
             may_read_embargoed: self.account <= Account::System && self.output != Output::MispFeed,

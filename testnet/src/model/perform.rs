@@ -9,6 +9,7 @@ use super::documents;
 use super::hubs::{Account, Hubs, Uuids, read_text_at_pointer};
 use super::marker::Marker;
 use super::reference::{Operation, Version};
+use super::rules::User;
 use super::step::{Channel, Format, Member, Object, to_word};
 use crate::browser::Browser;
 
@@ -32,7 +33,7 @@ impl Performer<'_> {
             Operation::Publish(version) => self.uuids.object = Some(self.publish(version)?),
 
             // The hub may refuse a stale file. The later comparison shows whether it changed anything.
-            Operation::PublishStale(version) => drop(self.publish(version)),
+            Operation::PublishStale(version) => drop(self.send_file(version)),
             Operation::CorrectLostVersion(version) => self.correct_lost_version(version)?,
             Operation::Correct(version) => self.correct_in_console(version)?,
             Operation::Share(values) => self.publish_values_at_other_hub(values)?,
@@ -98,9 +99,21 @@ impl Performer<'_> {
         Ok(serde_json::from_slice(&self.hubs.runtime.block_on(request)?)?)
     }
 
-    /// Publishes a version at the origin, through the HTTPS API or as `cresset publish` does. Returns the object's
-    /// UUID.
+    /// Publishes a version that is meant to go out, and returns the object's UUID.
     fn publish(&self, version: &Version) -> Result<String> {
+        let response = self.send_file(version)?;
+        self.approve_if_successor_waits(&response)?;
+
+        let pointer = match (self.object.channel, self.object.format) {
+            (Channel::Api, Format::List) => "/uuid",
+            (Channel::Api, _) => "/Event/uuid",
+            _ => "/objects/0/uuid",
+        };
+        read_text_at_pointer(&response, pointer)
+    }
+
+    /// Sends a version to the origin, through the HTTPS API or as `cresset publish` does. Returns the response.
+    fn send_file(&self, version: &Version) -> Result<Value> {
         let document = documents::render(self.object, version)?;
         let list_labels = format!("label={}&pap=green", to_word(&version.label));
         if self.object.channel == Channel::Api {
@@ -110,33 +123,38 @@ impl Performer<'_> {
         }
     }
 
-    /// Submits a list or a MISP event over HTTPS, and returns its UUID.
-    fn publish_through_api(&self, document: String, list_labels: &str) -> Result<String> {
+    /// Submits a list or a MISP event over HTTPS, and returns the response.
+    fn publish_through_api(&self, document: String, list_labels: &str) -> Result<Value> {
         let Object { number, format, .. } = self.object;
         if format == Format::List {
             let target = format!("feeds/lists/feed-{number}?{list_labels}");
-            return read_text_at_pointer(&self.post_to_api(Member::At, &target, document)?, "/uuid");
+            return self.post_to_api(Member::At, &target, document);
         }
 
         let target = match &self.uuids.object {
             Some(uuid) => format!("events/edit/{uuid}"),
             None => "events/add".to_owned(),
         };
-        read_text_at_pointer(&self.post_to_api(Member::At, &target, document)?, "/Event/uuid")
+        self.post_to_api(Member::At, &target, document)
     }
 
-    /// Publishes a document through the control socket, and returns its UUID.
-    fn publish_through_socket(&self, version: &Version, document: String, list_labels: &str) -> Result<String> {
+    /// Publishes a document through the control socket, and returns the response.
+    fn publish_through_socket(&self, version: &Version, document: String, list_labels: &str) -> Result<Value> {
         let Object { number, format, .. } = self.object;
-        let recipients = Vec::from_iter(version.to.iter().map(to_word)).join(",");
-        let mut options = format!("to={recipients}&only={}", version.only);
+        let mut options = if version.inherited_ceiling.is_some() { Vec::new() } else { state_terms(version)? };
         if format == Format::List {
-            options += &format!("&feed=feed-{number}&{list_labels}");
+            options.push(format!("feed=feed-{number}&{list_labels}"));
         }
-        if let Some(limit) = version.destroy_by {
-            options += &format!("&destroy_by={}", documents::format_rfc_3339(limit)?);
+        self.hubs.publish(Member::At, &options.join("&"), document)
+    }
+
+    /// The successor of a version that a person has withdrawn may wait for another person.
+    fn approve_if_successor_waits(&self, published: &Value) -> Result<()> {
+        let object = &published["objects"][0];
+        if object["causes"] != json!(["withdrawn"]) {
+            return Ok(());
         }
-        read_text_at_pointer(&self.hubs.publish(Member::At, &options, document)?, "/objects/0/uuid")
+        User::Colleague.order(self.hubs, &["inbox", "approve", &format!("review-{}", object["waiting"])])
     }
 
     /// Submits a form of the console. Returns the path and the text of the page that follows.
@@ -220,6 +238,19 @@ impl Performer<'_> {
             }
         }
     }
+}
+
+/// The options `--to`, `--only` and `--destroy-by`, as far as the version has them.
+fn state_terms(version: &Version) -> Result<Vec<String>> {
+    let mut options = Vec::new();
+    if !version.to.is_empty() {
+        let recipients = Vec::from_iter(version.to.iter().map(to_word)).join(",");
+        options.push(format!("to={recipients}&only={}", version.only));
+    }
+    if let Some(limit) = version.destroy_by {
+        options.push(format!("destroy_by={}", documents::format_rfc_3339(limit)?));
+    }
+    Ok(options)
 }
 
 fn find_input_value<'p>(page: &'p str, name: &str) -> Result<&'p str> {

@@ -51,6 +51,8 @@ pub(super) enum FirstLabel {
     Mixed,
     Amber,
     Red,
+    /// TLP:AMBER without recipients, which stays at the origin.
+    Kept,
 }
 
 /// An object of AT. No two have a value in common, so one consortium can carry many.
@@ -85,6 +87,10 @@ pub(super) enum Action {
     Edit,
     /// An edit whose new value is TLP:RED.
     EditWithRed,
+    /// An edit that states neither recipients nor a destroy-by time, and so inherits them.
+    EditUnaddressed,
+    /// Likewise, a version that raises one value. Its recipients get nothing stricter than they have had.
+    RaiseUnaddressed,
     /// The bystander's own feed lists the first value and those that were dropped.
     Share,
     Note,
@@ -158,6 +164,16 @@ pub(super) enum Disturbance {
     Refusal,
     // Like a review, but LU drops what it has held.
     Rejection,
+    // AT's policy demands a second person for all above TLP:GREEN. At the end, AT crashes, and that person approves.
+    Approval,
+    // Like an approval, but AT is restored from a backup that it has just made.
+    ApprovalAfterRestore,
+    // Like an approval, but the second person rejects all.
+    Denial,
+    // AT's policy keeps all above TLP:GREEN from LU. At the end, AT recalls what LU got before.
+    Recall,
+    // AT's policy gives LU up to TLP:AMBER of what has no recipients. At the end, AT shares what it had kept.
+    StandingRule,
     // The origin has stopped all releases, and can only withdraw.
     EmergencyStop,
     BlockOrigin,
@@ -199,7 +215,9 @@ impl Disturbance {
         match self {
             StopOrigin | CrashOrigin | RestoreOrigin | RestoreOriginEarly | BlockOrigin | SuspendOrigin
             | RotateOrigin | EmergencyStop | DaysPass | DeadTokenOrigin | ClockJumpOrigin | FullDiskOrigin
-            | QuarantineOrigin | BreachOrigin => Member::At,
+            | QuarantineOrigin | BreachOrigin | Approval | ApprovalAfterRestore | Denial | Recall | StandingRule => {
+                Member::At
+            }
             StopRecipient | CrashRecipient | RestoreRecipient | Review | Refusal | Rejection | BlockRecipient
             | SuspendRecipient | RotateRecipient | DeadTokenRecipient | ClockJumpRecipient | FullDiskRecipient
             | BreachRecipient => Member::Lu,
@@ -207,6 +225,15 @@ impl Disturbance {
         }
     }
 
+    pub(super) fn needs_second_person(self) -> bool {
+        matches!(self, Self::Approval | Self::ApprovalAfterRestore | Self::Denial)
+    }
+
+    pub(super) fn has_national_rules(self) -> bool {
+        self.needs_second_person() || matches!(self, Self::Recall | Self::StandingRule)
+    }
+
+    /// Whether the hub loses what has happened since the beginning.
     pub(super) fn is_restore(self) -> bool {
         matches!(self, Self::RestoreOrigin | Self::RestoreRecipient | Self::RestoreOriginEarly) || self.is_dead_token()
     }

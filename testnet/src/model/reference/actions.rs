@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::ValueEnum;
 
 use super::state::{Admission, Content, FalsePositive, ObjectState, Situation, Text};
-use super::version::{Indicator, Label, Reader, Version};
-use super::visibility::Visibility;
+use super::version::{Indicator, Label, Reader, Version, Visibility};
 use crate::model::marker::Marker;
 use crate::model::step::{Action, Channel, Disturbance, FirstLabel, Format, Member, Object};
 
@@ -53,6 +52,11 @@ impl ObjectState {
         };
         some_if(is_possible)?;
 
+        // Unshared STIX and feeds keep all their readers.
+        let can_be_kept =
+            object.channel == Channel::Command && matches!(object.format, Format::Misp | Format::MispObjects);
+        some_if(can_be_kept || object.first_label != FirstLabel::Kept)?;
+
         let mut version = build_empty_version(object, situation.now);
         let mut state = Self::new(object, &version);
 
@@ -85,6 +89,8 @@ impl ObjectState {
             shared: Default::default(),
             earlier_shared: Default::default(),
             fallback: None,
+            waiting: None,
+            is_kept: object.first_label == FirstLabel::Kept,
             erased: BTreeSet::new(),
             false_positives: BTreeMap::new(),
         }
@@ -94,7 +100,7 @@ impl ObjectState {
     /// one object. Returns the operation that does the same at the real hubs, so that both can be compared. Returns
     /// `None` if the action is not possible now; the state may then be half changed, and must be discarded.
     pub(super) fn apply_action(&mut self, action: Action, situation: &Situation) -> Option<Operation> {
-        some_if(self.can_attempt(action, situation))?;
+        some_if(self.can_attempt(action, situation) && self.fits_national_rules(action, situation))?;
 
         // All actions on one value take the first, so that they affect each other.
         let first = *self.current.values.keys().next()?;
@@ -108,6 +114,7 @@ impl ObjectState {
 
             // The remaining actions need an object that is not withdrawn.
             _ if self.is_withdrawn => None,
+            Action::EditUnaddressed | Action::RaiseUnaddressed => self.publish_without_terms(action, first, situation),
             Action::AddRecipient => self.republish_with_added_recipient(situation),
             Action::Note => self.record_partner_text(Content::Note, Some(first), situation).map(Operation::Note),
             Action::Comment => {
@@ -168,12 +175,12 @@ impl ObjectState {
 
     fn next_version(&self, situation: &Situation) -> Version {
         // A file has a MISP object only for each of its values.
-        Version { time: situation.now, emptied_label: None, ..self.current.clone() }
+        Version { time: situation.now, emptied_label: None, inherited_ceiling: None, ..self.current.clone() }
     }
 
     fn publish(&mut self, mut version: Version, situation: &Situation) -> Operation {
         let needs_recipients = version.to.is_empty() && version.labels().any(|label| label > Label::Green);
-        if needs_recipients && self.object.channel != Channel::Api {
+        if needs_recipients && self.object.channel != Channel::Api && self.object.first_label != FirstLabel::Kept {
             version.to = [Member::Lu, Member::Ee].into();
         }
 
@@ -186,7 +193,9 @@ impl ObjectState {
     }
 
     /// Makes a version the current one, and decides which hubs must get it.
-    fn set_current_version_and_holders(&mut self, version: Version, situation: &Situation) {
+    fn set_current_version_and_holders(&mut self, mut version: Version, situation: &Situation) {
+        self.apply_national_rules(&mut version, situation);
+
         // A report without the label of a comment leaves it out (`docs/guides/console.md`).
         if version.strictest_label_at(self.object.partner) < self.current.strictest_label_at(self.object.partner) {
             self.stop_requiring_texts_of_kind(Content::Comment);
@@ -267,6 +276,33 @@ impl ObjectState {
         Some(self.publish(version, situation))
     }
 
+    /// A version that states no terms inherits them, and never widens (`docs/reference/publishing.md`).
+    fn publish_without_terms(&mut self, action: Action, first: Marker, situation: &Situation) -> Option<Operation> {
+        let ceiling = self.find_ceiling()?;
+        let mut version = if action == Action::RaiseUnaddressed {
+            self.stop_requiring_quotes_and_reports();
+            self.build_stricter_version(Action::RaiseValue, first, situation)?
+        } else {
+            let mut version = self.next_version(situation);
+            version.drop_value(*version.values.keys().next_back()?);
+            self.add_value(&mut version, self.current.label);
+            version
+        };
+
+        version.inherited_ceiling = Some(ceiling);
+        Some(self.publish(version, situation))
+    }
+
+    /// The strictest label that the named hubs have had. `None` unless all of them surely hold it in this version.
+    fn find_ceiling(&self) -> Option<Label> {
+        let version = &self.current;
+        some_if(self.holders.is_superset(&version.to) && self.holders.contains(&Member::At) && !self.is_record_lost)?;
+
+        let ceiling = version.strictest_label_at(*version.to.first()?)?;
+        some_if(self.erased.is_empty() && version.dropped.values().all(|value| value.label <= ceiling))?;
+        Some(ceiling)
+    }
+
     fn republish_with_added_recipient(&mut self, situation: &Situation) -> Option<Operation> {
         let mut version = self.current.clone();
         some_if(
@@ -274,6 +310,7 @@ impl ObjectState {
         )?;
         some_if(situation.disturbance.is_none() && !self.is_refused())?;
         some_if(version.embargo_until.is_none() && version.labels().any(|label| label > Label::Green))?;
+        some_if(version.inherited_ceiling.is_none())?;
         some_if(!version.only && version.to.insert(self.object.other_recipient()))?;
         Some(self.publish(version, situation))
     }
@@ -289,7 +326,7 @@ impl ObjectState {
         if action != Action::RemoveValue {
             self.stop_requiring_quotes_and_reports();
         }
-        if self.can_correct_in_console(action) {
+        if self.can_correct_in_console(action, situation) {
             self.set_current_version_and_holders(version.clone(), situation);
             return Some(Operation::Correct(version));
         }
@@ -297,7 +334,12 @@ impl ObjectState {
     }
 
     /// The console's editor makes only some changes, and needs the origin's copy and its record of the recipients.
-    fn can_correct_in_console(&self, action: Action) -> bool {
+    fn can_correct_in_console(&self, action: Action, situation: &Situation) -> bool {
+        let has_rules = situation.disturbance.is_some_and(Disturbance::has_national_rules);
+        if has_rules || self.current.is_limited || self.current.inherited_ceiling.is_some() {
+            return false;
+        }
+
         let fits_editor = matches!(action, Action::RaiseObject | Action::RaiseToRed | Action::RemoveValue);
         let has_origin_copy = !self.is_record_lost && self.holders.contains(&Member::At);
         self.object.channel == Channel::Console && fits_editor && has_origin_copy
@@ -342,7 +384,7 @@ impl ObjectState {
     }
 
     /// After a restriction, texts about the object and reports on its values need not stay.
-    fn stop_requiring_quotes_and_reports(&mut self) {
+    pub(super) fn stop_requiring_quotes_and_reports(&mut self) {
         for text in self.texts.values_mut().filter(|text| text.quoted.is_some()) {
             text.holders.clear();
         }
@@ -356,6 +398,9 @@ impl ObjectState {
     }
 
     fn withdraw(&mut self, class: &'static str) -> Option<Operation> {
+        if let Some(waiting) = &self.waiting {
+            self.holders = waiting.holders.iter().copied().chain([Member::At]).collect();
+        }
         some_if(!self.holders.is_empty())?;
         self.is_withdrawn = true;
         self.stop_requiring_quotes_and_reports();
@@ -366,6 +411,7 @@ impl ObjectState {
         some_if(self.holders.contains(&Member::At) && self.current.values.len() > VALUES_MIN)?;
 
         let mut version = self.next_version(situation);
+        version.inherited_ceiling = self.current.inherited_ceiling;
         let erased_label = version.values.remove(&value).map(|indicator| indicator.label);
         if self.object.format == Format::MispObjects {
             version.emptied_label = self.current.emptied_label.max(erased_label);
@@ -417,8 +463,14 @@ impl ObjectState {
     }
 
     fn can_read(&self, member: Member, value: Marker, ceiling: Label, situation: &Situation) -> bool {
-        let reader =
-            Reader { member, ceiling, may_read_embargoed: true, is_for_detection: false, finds_leftovers: false };
+        let reader = Reader {
+            member,
+            ceiling,
+            sees_kept: Visibility::Must,
+            may_read_embargoed: true,
+            is_for_detection: false,
+            finds_leftovers: false,
+        };
         let is_up_to_date = situation.can_admit_from_origin(member) || self.sent_at < situation.since;
         situation.is_active(member)
             && is_up_to_date
@@ -466,6 +518,7 @@ fn build_empty_version(object: Object, time: i64) -> Version {
         FirstLabel::Green => (Label::Green, BTreeSet::new()),
         FirstLabel::Mixed => (Label::Green, [object.partner].into()),
         FirstLabel::Amber => (Label::Amber, [Member::Lu, Member::Ee].into()),
+        FirstLabel::Kept => (Label::Amber, BTreeSet::new()),
         FirstLabel::Red => (Label::Red, [Member::Lu, Member::Ee].into()),
     };
     Version {
@@ -476,6 +529,9 @@ fn build_empty_version(object: Object, time: i64) -> Version {
         emptied_label: None,
         to,
         only: false,
+        inherited_ceiling: None,
+        is_limited: false,
+        has_standing_rule: false,
         embargo_until: None,
         destroy_by: None,
     }

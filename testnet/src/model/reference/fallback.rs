@@ -23,12 +23,15 @@ impl ObjectState {
 
         match action {
             WithdrawError | WithdrawPersonal | Erase => self.fallback = None,
-            RaiseObject | RaiseToRed | RaiseValue | FewerRecipients | Embargo | Expire | EditWithRed => {
+            RaiseObject | RaiseToRed | RaiseValue | FewerRecipients | Embargo | Expire | EditWithRed
+            | RaiseUnaddressed => {
                 fallback.is_promised = false;
             }
 
             // A direct delivery that drops a value supersedes the version before (specification 13.8).
-            Edit | RemoveValue => fallback.is_promised &= fallback.version.labels().all(|label| label < Label::Red),
+            Edit | EditUnaddressed | RemoveValue => {
+                fallback.is_promised &= fallback.version.labels().all(|label| label < Label::Red)
+            }
             Publish | Share | Note | CaseEntry | Comment | AddRecipient | FalsePositive | EraseAtRecipient
             | EraseFromCase => {}
         }

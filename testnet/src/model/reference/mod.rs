@@ -2,6 +2,7 @@
 
 mod actions;
 mod fallback;
+mod national;
 mod state;
 mod version;
 mod visibility;
@@ -11,8 +12,7 @@ use std::collections::BTreeMap;
 pub(super) use self::actions::Operation;
 use self::state::{Admission, FalsePositive};
 pub(super) use self::state::{Content, ObjectState, Situation};
-pub(super) use self::version::{Indicator, Label, Reader, Version};
-pub(super) use self::visibility::Visibility;
+pub(super) use self::version::{Indicator, Label, Reader, Version, Visibility};
 use super::step::{Action, Disturbance, Member, Object};
 
 /// How far [`Disturbance::DaysPass`] moves the clock: past embargoes, retention and the 72 hours until destruction.
@@ -44,6 +44,9 @@ impl Model {
             Some(mut state) => {
                 let operation = state.apply_action(action, &self.situation)?;
                 state.update_fallback(action);
+                if action != Action::Edit {
+                    state.stop_requiring_earlier_version();
+                }
                 (state, operation)
             }
             None if action == Action::Publish => ObjectState::create_by_first_publish(object, &self.situation)?,
@@ -78,6 +81,7 @@ impl Model {
         let disturbance = self.situation.disturbance.take()?;
         for state in self.objects.values_mut() {
             update_expectations_after_disturbance(state, disturbance, self.situation.since);
+            state.answer_group(disturbance, self.situation.now);
         }
         Some(disturbance)
     }

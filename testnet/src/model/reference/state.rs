@@ -42,6 +42,10 @@ impl Situation {
         self.can_receive_from_origin(member) && !(defers && member == Member::Lu)
     }
 
+    pub(super) fn needs_second_person(&self) -> bool {
+        self.disturbance.is_some_and(Disturbance::needs_second_person)
+    }
+
     pub(super) fn has_full_disk(&self, member: Member) -> bool {
         self.disturbance.is_some_and(|current| current.is_full_disk() && current.affected_member() == member)
     }
@@ -96,12 +100,22 @@ pub(super) enum FalsePositive {
     Uncertain,
 }
 
-/// The version that was current when the disturbance began.
+/// A version that is served in the place of a later one.
 #[derive(Clone, Debug)]
 pub(super) struct Fallback {
     pub(super) version: Version,
-    /// Whether LU must serve it while it sets the later ones aside.
+    /// Whether it must be served while the later ones are set aside, or wait.
     pub(super) is_promised: bool,
+}
+
+/// The newest version has not been released, because it needs a second person.
+#[derive(Clone, Debug)]
+pub(super) struct WaitingVersion {
+    /// The last one that did not wait. It has no values if there is none.
+    pub(super) earlier: Fallback,
+    /// The hubs that must serve that one.
+    pub(super) holders: BTreeSet<Member>,
+    pub(super) is_rejected: bool,
 }
 
 /// What LU's policy did with the current version.
@@ -139,8 +153,11 @@ pub(in crate::model) struct ObjectState {
     pub(super) shared: SharedFeed,
     /// That feed when the disturbance began.
     pub(super) earlier_shared: SharedFeed,
-    /// `None` if the object is newer than the disturbance, or that version is withdrawn.
+    /// The version that was current when the disturbance began. `None` if the object is newer, or it is withdrawn.
     pub(super) fallback: Option<Fallback>,
+    pub(super) waiting: Option<WaitingVersion>,
+    /// Whether no version has been meant for another hub, so that only the origin's own people read it.
+    pub(super) is_kept: bool,
     pub(super) erased: BTreeSet<(Member, Marker)>,
     pub(super) false_positives: BTreeMap<Marker, FalsePositive>,
 }

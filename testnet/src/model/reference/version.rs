@@ -24,6 +24,20 @@ impl Label {
     }
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::model) enum Visibility {
+    MustNot,
+    /// The reader is allowed, but the manual does not promise that the hub has it.
+    May,
+    Must,
+}
+
+impl Visibility {
+    pub(super) fn must_if_promised_else_may(is_promised: bool) -> Self {
+        if is_promised { Self::Must } else { Self::May }
+    }
+}
+
 /// Somebody who reads one output of one hub.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::model) struct Reader {
@@ -31,6 +45,8 @@ pub(in crate::model) struct Reader {
     /// The strictest label that both the account and the output allow.
     pub(in crate::model) ceiling: Label,
     pub(in crate::model) may_read_embargoed: bool,
+    /// The most that it sees of an object that the origin has given to no hub.
+    pub(in crate::model) sees_kept: Visibility,
     /// Whether the output leaves out false positives.
     pub(in crate::model) is_for_detection: bool,
     /// Whether the output also has a dropped value in a note, or marked as deleted or revoked (`docs/reference/misp.md`).
@@ -56,6 +72,12 @@ pub(in crate::model) struct Version {
     /// The options `--to` and `--only`.
     pub(in crate::model) to: BTreeSet<Member>,
     pub(in crate::model) only: bool,
+    /// If the options are left out: the strictest label that the recipients have had.
+    pub(in crate::model) inherited_ceiling: Option<Label>,
+    /// Whether a national rule keeps all above TLP:GREEN from LU.
+    pub(super) is_limited: bool,
+    /// Whether a standing rule gives LU all up to TLP:AMBER.
+    pub(super) has_standing_rule: bool,
     pub(in crate::model) embargo_until: Option<i64>,
     pub(in crate::model) destroy_by: Option<i64>,
 }
@@ -68,7 +90,13 @@ impl Version {
 
     /// Whether a part with this label is meant for a hub, apart from an embargo.
     pub(super) fn is_meant_for(&self, member: Member, label: Label) -> bool {
-        member == Member::At || self.to.contains(&member) || (label == Label::Green && !self.only)
+        if member == Member::Lu && self.is_limited && label > Label::Green {
+            return false;
+        }
+
+        let is_named = self.to.contains(&member) && self.inherited_ceiling.is_none_or(|ceiling| label <= ceiling);
+        let is_standing = member == Member::Lu && self.has_standing_rule && label <= Label::Amber;
+        member == Member::At || is_named || is_standing || (label == Label::Green && !self.only)
     }
 
     /// The strictest label that a hub is given.

@@ -1,23 +1,11 @@
 //! Who must and who must not see each marker.
 
-use super::state::{Admission, Content, FalsePositive, ObjectState, SharedFeed, Situation, Text};
-use super::version::Reader;
+use super::state::{
+    Admission, Content, Fallback, FalsePositive, ObjectState, SharedFeed, Situation, Text, WaitingVersion,
+};
+use super::version::{Reader, Visibility};
 use crate::model::marker::Marker;
 use crate::model::step::{Disturbance, Member};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::model) enum Visibility {
-    MustNot,
-    /// The reader is allowed, but the manual does not promise that the hub has it.
-    May,
-    Must,
-}
-
-impl Visibility {
-    fn must_if_promised_else_may(is_promised: bool) -> Self {
-        if is_promised { Self::Must } else { Self::May }
-    }
-}
 
 impl ObjectState {
     /// Decides whether `reader` must, may or must not see a marker of this object.
@@ -73,7 +61,9 @@ impl ObjectState {
     fn decide_value_visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
         let mut visibility = self.decide_visibility_in_current_version(marker, reader, situation);
         if self.is_set_aside_at(reader.member, situation) {
-            let earlier = self.decide_visibility_in_fallback(marker, reader, situation);
+            let earlier = self.fallback.as_ref().map_or(Visibility::MustNot, |fallback| {
+                self.decide_visibility_in_fallback(fallback, marker, reader, situation)
+            });
             visibility = combine_with_fallback(visibility, earlier, reader.member, situation);
         }
 
@@ -90,9 +80,14 @@ impl ObjectState {
         situation.uses_fallback(member, Member::At) && self.sent_at > situation.since
     }
 
-    /// The version from before the disturbance is served, but never what a later one restricts.
-    fn decide_visibility_in_fallback(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
-        let Some(fallback) = &self.fallback else { return Visibility::MustNot };
+    /// An earlier version is served, but never what a later one restricts.
+    fn decide_visibility_in_fallback(
+        &self,
+        fallback: &Fallback,
+        marker: Marker,
+        reader: Reader,
+        situation: &Situation,
+    ) -> Visibility {
         let Some(earlier) = fallback.version.values.get(&marker) else { return Visibility::MustNot };
         let latest = self.current.values.get(&marker).or(self.current.dropped.get(&marker)).unwrap_or(earlier);
 
@@ -147,11 +142,44 @@ impl ObjectState {
         reader: Reader,
         situation: &Situation,
     ) -> Visibility {
-        let Some(value) = self.current.values.get(&marker) else { return Visibility::MustNot };
-        if self.is_withdrawn || !self.current.allows(reader, value.label, situation.now) {
+        if self.is_withdrawn {
             return Visibility::MustNot;
         }
-        Visibility::must_if_promised_else_may(self.holders.contains(&reader.member))
+
+        let value = self.current.values.get(&marker);
+        let is_allowed = value.is_some_and(|value| self.current.allows(reader, value.label, situation.now));
+        let newest = if is_allowed {
+            Visibility::must_if_promised_else_may(self.holders.contains(&reader.member))
+        } else {
+            Visibility::MustNot
+        };
+
+        let visibility = match &self.waiting {
+            Some(waiting) => self.decide_visibility_while_waiting(waiting, newest, marker, reader, situation),
+            None => newest,
+        };
+        if self.is_kept && reader.member == Member::At { visibility.min(reader.sees_kept) } else { visibility }
+    }
+
+    /// A first version that waits is stored at the origin. A later one is not, but its restrictions apply at once.
+    fn decide_visibility_while_waiting(
+        &self,
+        waiting: &WaitingVersion,
+        newest: Visibility,
+        marker: Marker,
+        reader: Reader,
+        situation: &Situation,
+    ) -> Visibility {
+        let is_first = waiting.earlier.version.values.is_empty();
+        if is_first && reader.member == Member::At {
+            // The stored version stays when another replaces it in the inbox.
+            let is_stored = waiting.earlier.is_promised && !waiting.is_rejected && self.current.dropped.is_empty();
+            return if is_stored { newest } else { Visibility::May };
+        }
+
+        let earlier = self.decide_visibility_in_fallback(&waiting.earlier, marker, reader, situation);
+        let is_dropped = !self.current.values.contains_key(&marker);
+        if is_dropped || !waiting.holders.contains(&reader.member) { earlier.min(Visibility::May) } else { earlier }
     }
 
     /// A text follows its object, and the value that it quotes (`docs/guides/cases.md`).

@@ -1,0 +1,126 @@
+//! What the origin's national rules do to an object (`docs/guides/write-your-policy.md`).
+
+use super::state::{Fallback, ObjectState, Situation, WaitingVersion};
+use super::version::{Label, Version};
+use crate::model::step::{Action, Channel, Disturbance, Member};
+
+impl ObjectState {
+    /// Whether the model knows the result of an action under the rules, now and earlier.
+    pub(super) fn fits_national_rules(&self, action: Action, situation: &Situation) -> bool {
+        use Action::*;
+        let is_withdrawal = matches!(action, WithdrawError | WithdrawPersonal);
+        let is_next_file = matches!(
+            action,
+            Edit | EditWithRed | RaiseObject | RaiseToRed | RaiseValue | FewerRecipients | RemoveValue
+        );
+
+        if let Some(waiting) = &self.waiting {
+            // MISP's API edits the stored version, not the one that waits.
+            let can_replace = situation.needs_second_person() && self.object.channel != Channel::Api;
+            return !self.is_withdrawn && !waiting.is_rejected && (is_withdrawal || (is_next_file && can_replace));
+        }
+
+        // These release the same content again, to recipients that the hub remembers.
+        let repeats_release = matches!(action, Publish | AddRecipient | Erase | EditUnaddressed | RaiseUnaddressed);
+        let has_rules = situation.disturbance.is_some_and(Disturbance::has_national_rules);
+        if repeats_release && (has_rules || self.current.is_limited || self.current.has_standing_rule) {
+            return false;
+        }
+
+        let has_other_cause = action == Embargo || self.current.embargo_until.is_some() || self.is_withdrawn;
+        !(has_rules && has_other_cause)
+    }
+
+    /// Decides a new version under the rules in force. Call it before the version becomes the current one.
+    pub(super) fn apply_national_rules(&mut self, version: &mut Version, situation: &Situation) {
+        version.is_limited = situation.disturbance == Some(Disturbance::Recall);
+        version.has_standing_rule =
+            situation.disturbance == Some(Disturbance::StandingRule) && self.follows_standing_rule(version);
+
+        // The end of a rule restricts, as its beginning does.
+        if version.is_limited || self.current.has_standing_rule {
+            self.stop_requiring_quotes_and_reports();
+        }
+
+        // MISP's API keeps a dropped value as a deleted attribute.
+        let has_deleted_amber =
+            self.object.uses_misp_api() && version.dropped.values().any(|value| value.label > Label::Green);
+        let has_amber = has_deleted_amber || version.labels().any(|label| label > Label::Green);
+        if !(has_amber && situation.needs_second_person()) {
+            self.waiting = None;
+            self.is_kept &= version.to.is_empty() && !version.has_standing_rule;
+            return;
+        }
+
+        let is_first_version = self.current.values.is_empty();
+        self.is_kept |= is_first_version;
+        let earlier = Fallback { version: self.current.clone(), is_promised: true };
+        self.waiting.get_or_insert(WaitingVersion { earlier, holders: self.holders.clone(), is_rejected: false });
+    }
+
+    /// Holders keep the earlier version, unless the one that waits restricts it.
+    pub(super) fn stop_requiring_earlier_version(&mut self) {
+        if let Some(waiting) = &mut self.waiting {
+            waiting.earlier.is_promised = false;
+        }
+    }
+
+    /// A person answers the group of the rule, which is then dropped. That changes nothing, since nobody answers again.
+    pub(super) fn answer_group(&mut self, disturbance: Disturbance, now: i64) {
+        if self.is_withdrawn {
+            return;
+        }
+
+        match disturbance {
+            Disturbance::Approval | Disturbance::ApprovalAfterRestore => self.approve(),
+            Disturbance::Denial => self.reject(),
+            Disturbance::Recall if self.current.embargo_until.is_none_or(|end| end <= now) => self.recall(),
+            Disturbance::StandingRule if self.follows_standing_rule(&self.current) => self.share(),
+            _ => {}
+        }
+    }
+
+    fn approve(&mut self) {
+        if self.waiting.take_if(|waiting| !waiting.is_rejected).is_some() {
+            self.is_kept &= self.current.to.is_empty();
+        }
+    }
+
+    fn reject(&mut self) {
+        let Some(waiting) = &mut self.waiting else { return };
+        waiting.is_rejected = true;
+
+        // The manual does not say whether a late member gets the version before as history.
+        waiting.holders.remove(&Member::Pt);
+        self.stop_requiring_quotes_and_reports();
+    }
+
+    fn recall(&mut self) {
+        // The version that was released before a rejected one may be recalled too.
+        self.stop_requiring_earlier_version();
+        if self.current.strictest_label_at(Member::Lu) > Some(Label::Green) {
+            self.holders.remove(&Member::Lu);
+            self.holders.remove(&Member::Pt);
+            self.current.is_limited = true;
+            self.stop_requiring_quotes_and_reports();
+        }
+    }
+
+    fn share(&mut self) {
+        if self.current.labels().all(|label| label == Label::Green) || self.waiting.is_some() {
+            return;
+        }
+
+        self.current.has_standing_rule = true;
+        let is_shared = self.current.strictest_label_at(Member::Lu).is_some();
+        if self.is_kept && is_shared && self.holders.contains(&Member::At) {
+            self.holders.insert(Member::Lu);
+        }
+        self.is_kept &= self.current.label == Label::Red;
+    }
+
+    /// Stated and inherited recipients come before the rule, whose source is the operators.
+    fn follows_standing_rule(&self, version: &Version) -> bool {
+        version.to.is_empty() && self.object.channel != Channel::Api
+    }
+}
