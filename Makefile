@@ -78,7 +78,7 @@ check: setup ## the linters and tests that the changed paths need; BASE=main say
 	@BASE="$(BASE)" ./.ci/check
 
 test-system: ## the slow tests, the second verifier, OpenSSL, the simulator, torture, scenarios and the console in a browser
-	@./.ci/run-jobs tooling slow-tests stress-tests console torture simulator short-scenarios model canaries oracle scenarios
+	@./.ci/run-jobs tooling slow-tests stress-tests console torture simulator short-scenarios model canaries pilot oracle scenarios
 
 .PHONY: test-model
 test-model: programs ## whole hubs beside the reference model: all triples and 20,000 random steps (hours); SEED=N varies them
