@@ -13,7 +13,15 @@ from typing import Any, NamedTuple
 
 from canary_clients import Control
 from canary_documents import attribute, event
-from harness import AS_COLLEAGUE, Hub, Network, check, eventually, program, running_network
+from harness import (
+    AS_COLLEAGUE,
+    Hub,
+    Network,
+    check,
+    eventually,
+    program,
+    running_network,
+)
 
 COMMANDS_MAX = 8
 TWO_RULES = """
