@@ -67,8 +67,12 @@ async fn the_publisher_learns_which_recipients_are_sent_no_withdrawal() {
         [(HubStatus::Removed, UndeliveredReason::Removed), (HubStatus::Left, UndeliveredReason::Left)]
     {
         departed.status = status;
-        assert_eq!(recall.undelivered_reason(&snapshot, &departed), Some(reason));
+        assert_eq!(recall.undelivered_reason(&snapshot, &log.me, &departed), Some(reason));
     }
+
+    // A suspended hub reaches nobody, whatever the recipient's standing.
+    let active = snapshot.roster.hub(&log.me).unwrap();
+    assert_eq!(recall.undelivered_reason(&snapshot, &departed.id, active), Some(UndeliveredReason::SenderSuspended));
 
     control
         .action_log

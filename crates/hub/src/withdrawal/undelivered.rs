@@ -3,7 +3,7 @@
 use std::fmt;
 
 use cresset_network::Receipt;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ use crate::membership::{HubBlockReason, MembershipSnapshot};
 
 /// Why a hub is sent no withdrawal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "kebab-case")]
 pub enum UndeliveredReason {
     /// This hub's operators have blocked it.
     Blocked,
@@ -23,6 +23,8 @@ pub enum UndeliveredReason {
     Removed,
     /// It has left the consortium.
     Left,
+    /// Officers have suspended or removed this hub, so that no other listens to it.
+    SenderSuspended,
 }
 
 impl UndeliveredReason {
@@ -33,6 +35,7 @@ impl UndeliveredReason {
             Self::Suspended => "suspended, and serves its copy until it is reinstated; call its operator",
             Self::Removed => "removed from the consortium, and never gets the withdrawal; call its operator",
             Self::Left => "has left, and had to destroy its copy unless under a legal hold; ask its operator",
+            Self::SenderSuspended => "serves its copy for as long as this hub is suspended; call its operator",
         }
     }
 }
@@ -56,7 +59,12 @@ impl fmt::Display for UnnotifiedRecipient {
 
 impl WithdrawalRecord {
     /// Why a hub is not sent this withdrawal; `None` if it is, or has reported that it knows it.
-    pub fn undelivered_reason(&self, snapshot: &MembershipSnapshot, hub: &HubEntry) -> Option<UndeliveredReason> {
+    pub fn undelivered_reason(
+        &self,
+        snapshot: &MembershipSnapshot,
+        me: &HubId,
+        hub: &HubEntry,
+    ) -> Option<UndeliveredReason> {
         let receipt = self.reports.get(&hub.id).and_then(|report| report.receipt.as_ref());
         if receipt.is_some_and(|receipt| *receipt != Receipt::Unaware) {
             return None;
@@ -65,6 +73,7 @@ impl WithdrawalRecord {
         match (hub.status, snapshot.barred.get(&hub.id)) {
             (HubStatus::Removed, _) => Some(UndeliveredReason::Removed),
             (HubStatus::Left, _) => Some(UndeliveredReason::Left),
+            (HubStatus::Active, None) if !snapshot.may_receive(me) => Some(UndeliveredReason::SenderSuspended),
             (HubStatus::Active, None) => None,
             (HubStatus::Active, Some(HubBlockReason::Blocked(_))) => Some(UndeliveredReason::Blocked),
             (HubStatus::Active | HubStatus::Suspended, _) => Some(UndeliveredReason::Suspended),
@@ -80,7 +89,7 @@ impl Withdrawals {
 
         let mut recipients = Vec::new();
         for hub in snapshot.roster.hubs() {
-            if let Some(reason) = recall.undelivered_reason(&snapshot, hub)
+            if let Some(reason) = recall.undelivered_reason(&snapshot, &self.log.me, hub)
                 && recall.was_given_to(&hub.id)
             {
                 recipients.push(UnnotifiedRecipient {

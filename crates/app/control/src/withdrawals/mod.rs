@@ -321,7 +321,7 @@ impl WithdrawalService {
                 recipient: is_recipient,
                 connected: peers.iter().any(|peer| peer.hub == hub.id),
                 copy: CopyStatus::from_compliance(withdrawal.compliance_status(&hub.id, self.log.now())),
-                undelivered: withdrawal.undelivered_reason(&snapshot, hub),
+                undelivered: withdrawal.undelivered_reason(&snapshot, &self.log.me, hub),
                 reported: withdrawal.reports.get(&hub.id).map(|report| report.at.0),
             });
         }
