@@ -1,13 +1,13 @@
 //! The options of a publish. Review cases store them, so that an approved object is published with its original addressing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Not;
 
 use cresset_interop::Warning;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_policy::release::ReleaseAudit;
 use cresset_policy::{Addressing, Lane, Overrides};
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use minicbor::{Decode, Encode};
 
 use crate::inputs::DerivationInputs;
@@ -44,6 +44,9 @@ pub struct PublishParameters {
     /// and name, such as `feed:open`. If absent, a new version keeps the source of the earlier one.
     #[n(7)]
     pub source: Option<String>,
+    /// For a follow-up: the only hubs that may get it. Its addressing is complete, and no standing rule adds to it.
+    #[n(15)]
+    pub followers: Option<BTreeSet<HubId>>,
     /// How the operator's options changed the document. Stored with each release decision table instead of here.
     #[cbor(skip)]
     pub amendments: EventAmendments,
@@ -74,7 +77,8 @@ impl PublishParameters {
         let media_type = self.media_type.clone();
         let derived_from = self.derived_from.clone();
         let source = self.source.clone();
-        Self { addressing, media_type, derived_from, source, amendments: EventAmendments::new(), ..*self }
+        let followers = self.followers.clone();
+        Self { addressing, media_type, derived_from, source, followers, amendments: EventAmendments::new(), ..*self }
     }
 
     pub(crate) fn extract_amendments(

@@ -161,11 +161,21 @@ impl Sightings {
         })
     }
 
-    /// Deletes a sighting.
+    /// Marks sightings as due for sharing again.
+    pub fn mark_sightings_due(&self, names: &[SightingName]) -> Result<()> {
+        self.db.write(|batch| {
+            names.iter().for_each(|name| batch.put(Cf::Sighting, RowKind::due_sighting_row_key(name), []))
+        })
+    }
+
+    /// Deletes a sighting. Its name becomes due, because other hubs are still to hear of that.
     pub fn remove_sighting(&self, name: &SightingName) -> Result<()> {
         let _commit = self.db.lock_commit();
         let place = self.db.get(Cf::Sighting, RowKind::Place.key(name.uuid.as_bytes()))?;
-        self.db.write(|batch| place.iter().for_each(|place| delete_sighting_rows(batch, place)))?;
+        self.db.write(|batch| {
+            place.iter().for_each(|place| delete_sighting_rows(batch, place));
+            batch.put(Cf::Sighting, RowKind::due_sighting_row_key(name), []);
+        })?;
         self.lock_recent_changes().record_event_change(name.event);
         Ok(())
     }
@@ -352,7 +362,7 @@ mod tests {
         store.sightings.settle_sightings(&[one.name, other.name]).unwrap();
         store.sightings.remove_sighting(&third.name).unwrap();
         assert_eq!(store.sightings.sightings_changed_since(position), Some(vec![third.name.event]));
-        assert!(store.sightings.sightings_due(10).unwrap().is_empty());
+        assert_eq!(store.sightings.sightings_due(10).unwrap(), [third.name]);
         assert_eq!((from(0), store.sightings.sighting(&third.name).unwrap()), (vec![other.name, one.name], None));
         store.sightings.remove_sightings().unwrap();
         assert!(from(0).is_empty() && store.sightings.sightings(&one.name.event).unwrap().is_empty());

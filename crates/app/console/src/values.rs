@@ -15,6 +15,7 @@ use cresset_analysis::pages::indicators::{
 use cresset_analysis::sightings::store_console_sightings;
 use cresset_gateway::limits::pad_search_latency;
 use cresset_hub::error::ServiceError;
+use cresset_hub::inputs::DerivationInputs;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use cresset_ui::text::{defang, format_count_with_noun};
@@ -217,6 +218,12 @@ async fn open_prefilled_form(viewer: &Viewer, selection: &Selection, fields: &Fo
     } else {
         lines.extend(is_exercise.then(|| "From an exercise:".to_owned()));
         form.set_value("quoted_label", tlp.map_or("", Tlp::label));
+
+        // An input would make the note a part of the exercise.
+        let sources = copied.iter().filter_map(|(_, entry)| entry.as_ref());
+        let real_sources = sources.filter(|entry| !entry.indicator.marking.exercise);
+        let inputs = DerivationInputs::from_iter(real_sources.map(ListedIndicator::as_input));
+        form.set_value("quoted_objects", inputs.to_string());
         "/notes/new"
     };
 
@@ -259,8 +266,7 @@ async fn find_confined_values(
     let mut others = Vec::new();
     for (value, entry) in selection.values.iter().zip(found) {
         match entry.as_ref().map(|entry| &entry.indicator.marking) {
-            // A note has no PAP.
-            Some(marking) if has_limits(marking, now) || (is_for_case && marking.pap == Pap::Red) => {
+            Some(marking) if has_limits(marking, now) || (is_for_case && exceeds_note(marking)) => {
                 confined.insert(value.clone());
             }
             None if !has_text_label => others.push(value.clone()),
@@ -276,6 +282,11 @@ async fn find_confined_values(
     let known = viewer.read(move |reader| Ok(look_up_values(&context, reader, &request).map_err(ServiceError::from)?));
     confined.extend(known.await?.values.into_iter().map(|row| row.value));
     Ok(confined)
+}
+
+/// Whether a marking has a rule that a note would lose, since that takes only its TLP from a value.
+fn exceeds_note(marking: &Marking) -> bool {
+    marking.pap == Pap::Red || marking.strip_attribution || !marking.lawful_bases.is_empty()
 }
 
 /// Whether a marking restricts more than by TLP and PAP.

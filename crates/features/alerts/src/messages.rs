@@ -1,4 +1,5 @@
-//! Sends requests for information, answers and false-positive reports. Each stays within the marking and the audience of its object.
+//! Sends requests for information, answers and false-positive reports. Each stays within the marking and the audience of its object,
+//! and is withdrawn with it.
 //!
 //! A value that is reported as a false positive leaves detection at this hub at once, without waiting for its owner.
 
@@ -77,7 +78,8 @@ impl AlertService {
 
         // Ask policy who may get it, with the object's restrictions as the minimum (`floor`), and send it.
         let floor = subject.as_ref().map(|subject| &subject.marking);
-        let release = self.plan_message(&message, floor, build_message_parameters(addressing))?;
+        let inputs = subject.iter().map(|subject| subject.input).collect();
+        let release = self.plan_message(&message, floor, build_message_parameters(addressing, inputs))?;
         let mut result = self.publish_message_and_copy(author, form, &message, release)?;
 
         // Tell the author if the inherited limits changed the label or leave somebody out.
@@ -223,12 +225,12 @@ impl AlertService {
             id: new_time_ordered_id().hyphenated(),
             tlp: answer.tlp.max(subject.tlp),
             about: request.about,
-            about_version: Some(subject.version),
+            about_version: subject.version(),
             unit: request.unit,
             ..answer.clone()
         };
         let marking = subject.marking.merge(&release.planned.parsed.object.marking);
-        let parameters = build_message_parameters(build_exclusive_addressing(others));
+        let parameters = build_message_parameters(build_exclusive_addressing(others), vec![subject.input]);
 
         // Fail now if policy would refuse the copy. The result is dropped, because policy is asked again on
         // sending.
@@ -268,7 +270,7 @@ impl AlertService {
         Ok(&holders - &answered)
     }
 
-    /// Sends the copy of an answer that is stored. It is derived from the answer, so that it is withdrawn with it.
+    /// Sends the copy of an answer that is stored. It is withdrawn with the answer too.
     fn send_answer_copy(
         &self,
         author: &AlertAuthor,
@@ -276,8 +278,8 @@ impl AlertService {
         copy: AnswerCopy,
     ) -> Result<AlertSendResult, AlertError> {
         let uuid = ObjectUuid::parse_hyphenated(&answer.id).map_err(ServiceError::internal)?;
-        let inputs = DerivationInputs::from_iter([DerivationInput { uuid, version: None }]);
-        let parameters = PublishParameters { derived_from: Some(Box::new(inputs)), ..copy.parameters };
+        let mut parameters = copy.parameters;
+        parameters.derived_from.get_or_insert_default().0.insert(DerivationInput { uuid, version: None });
         Ok(self.record_owner_and_publish(author, self.plan_message(&copy.message, Some(&copy.marking), parameters)?)?)
     }
 
@@ -340,7 +342,7 @@ impl AlertService {
             return Err(FieldErrors::of("about", "no other hub has this object").into());
         }
         let tlp = marking.tlp.max(quotable_tlp);
-        Ok(MessageSubject { version: handle.object.version.0, marking, tlp, audience, unreached })
+        Ok(MessageSubject { input: handle.as_input(), marking, tlp, audience, unreached })
     }
 
     /// Words a warning for each party in another consortium that would expect the message, which cannot cross to it.
@@ -423,8 +425,9 @@ fn merge_send_results(result: &mut AlertSendResult, other: AlertSendResult) {
 }
 
 /// Builds the parameters to publish a message at normal priority.
-fn build_message_parameters(addressing: Addressing) -> PublishParameters {
-    PublishParameters { urgent: false, ..build_urgent_parameters(MESSAGE_MEDIA_TYPE, addressing) }
+fn build_message_parameters(addressing: Addressing, inputs: Vec<DerivationInput>) -> PublishParameters {
+    let derived_from = (!inputs.is_empty()).then(|| Box::new(DerivationInputs::from_iter(inputs)));
+    PublishParameters { urgent: false, derived_from, ..build_urgent_parameters(MESSAGE_MEDIA_TYPE, addressing) }
 }
 
 const AUTHOR_NOT_REACHED: &str = "this cannot reach the object's author, who is in another consortium: messages do not cross a bridge \
@@ -435,7 +438,7 @@ const PARTNER_NOT_TOLD: &str = "may have this object and is not told, because me
 
 /// What a message inherits from the object that it is about.
 struct MessageSubject {
-    version: u64,
+    input: DerivationInput,
     marking: Marking,
     tlp: Tlp,
     audience: BTreeSet<HubId>,
@@ -444,11 +447,15 @@ struct MessageSubject {
 }
 
 impl MessageSubject {
+    fn version(&self) -> Option<u64> {
+        self.input.version.map(|version| version.0)
+    }
+
     /// Gives `message` the label, the exercise flag and the version that it inherits.
     fn set_inherited_fields(&self, message: &mut Message) {
         message.tlp = message.tlp.max(self.tlp);
         message.exercise = self.marking.exercise;
-        message.about_version = Some(self.version);
+        message.about_version = self.version();
     }
 
     /// Addresses the hubs that the author has `chosen`, or else all that the object allows.

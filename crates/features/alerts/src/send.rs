@@ -30,7 +30,7 @@ impl AlertService {
         self.run_blocking_with_service(move |alerts| alerts.send_first_version(&author, &form)).await
     }
 
-    /// Sends the next version of an alert from this hub, to the same recipients.
+    /// Sends the next version of an alert from this hub, to the hubs that have it and are still addressed.
     pub async fn send_update(
         self: &Arc<Self>,
         author: &AlertAuthor,
@@ -136,11 +136,9 @@ impl AlertService {
             }
         }
 
-        // Ask policy what may go to the earlier recipients that are still members, restricted at least by `floor`.
-        let mut addressing = self.publisher.load_last_parameters(id)?.addressing;
-        addressing.to.retain(|hub| self.hub.membership().roster.hub(hub).is_some());
-        let release =
-            self.plan_release(&alert, floor.as_ref(), build_urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
+        // Ask policy what may go to the earlier recipients that are still addressed, restricted at least by `floor`.
+        let parameters = PublishParameters { urgent: true, ..self.publisher.load_follow_up_parameters(id)? };
+        let release = self.plan_release(&alert, floor.as_ref(), parameters)?;
 
         // That step also detects victims and personal data, which an early warning must not contain.
         if entry.early_warning

@@ -7,6 +7,7 @@ use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{AccessService, AuthorisedView, ObjectHandle, OutputTarget, Query, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::publish::Publisher;
+use cresset_hub::publish::history::PublishedVersion;
 use cresset_hub::sightings::SightingService;
 use cresset_hub::tables::{Table, TableRows};
 use cresset_hub::withdrawal::Withdrawals;
@@ -228,10 +229,13 @@ impl AlertService {
     }
 
     fn load_recipients(&self, handle: &ObjectHandle) -> Result<BTreeSet<HubId>, ServiceError> {
-        match self.publisher.find_unit_recipients(&handle.object.uuid, None) {
+        match PublishedVersion::load_newest(&self.publisher, &handle.object.uuid) {
             // A hub that recovered its data from peers may have only part of its own alert, and then cannot tell the recipients.
             Err(error) if matches!(error.kind, ErrorKind::NotFound | ErrorKind::Integrity) => Ok(BTreeSet::new()),
-            holders => Ok(holders?.into_keys().collect()),
+            published => {
+                let groups = published?.releases.into_iter().flat_map(|release| release.table.groups_of_recipients());
+                Ok(groups.flat_map(|(_, hubs)| hubs).collect())
+            }
         }
     }
 }

@@ -32,7 +32,7 @@ const BURST: Duration = Duration::from_millis(50);
 
 pub(crate) struct AttachmentServer {
     context: Arc<AttachmentContext>,
-    /// Cache of the (attachment, hub) pairs where the hub holds the key and its Fetch record is already logged.
+    /// Cache of the (attachment, hub) pairs whose Fetch record is already logged.
     logged: Mutex<BTreeSet<(ObjectUuid, HubId)>>,
     /// The time at which the rate limit allows the next piece.
     next_turn: Mutex<Instant>,
@@ -43,7 +43,7 @@ impl AttachmentServer {
         Self { context, logged: Mutex::default(), next_turn: Mutex::new(Instant::now()) }
     }
 
-    /// Checks that `hub` may fetch the file. Runs for every piece, so a withdrawal, suspension or emergency stop acts at once.
+    /// Checks that `hub` may fetch the file. Runs for every piece, so a withdrawal, a change of members or an emergency stop acts at once.
     fn authorise(&self, hub: HubId, id: ObjectUuid) -> Result<(), RequestRejection> {
         let AttachmentContext { log, publisher, .. } = &*self.context;
         // Serve nothing until the start-up rollback check passes: a restored disk may hold withdrawn content.
@@ -55,10 +55,9 @@ impl AttachmentServer {
         let record = self.context.manifests.find_live_record(&id).map_err(log_and_reject)?;
         let is_served = record
             .is_some_and(|record| record.origin == log.me && record.retain_until.is_none_or(|end| end > log.now()));
-        let is_logged = self.logged.lock().contains(&(id, hub));
         if !is_served
             || !membership.may_receive(&hub)
-            || !(is_logged || publisher.find_key_holders(&id).map_err(log_and_reject)?.contains(&hub))
+            || !publisher.find_key_holders(&id).map_err(log_and_reject)?.contains(&hub)
         {
             return Err(RequestRejection::NotFound);
         }

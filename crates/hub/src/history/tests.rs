@@ -13,6 +13,8 @@ use cresset_tasks::block_in_place;
 use serde_json::json;
 
 use super::HistoryState::{self, Done, NeedsApproval, Waiting};
+use crate::publish::erasure::UnitEdit;
+use crate::publish::revise::revision::prepare_revision;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 use crate::withdrawal::Class;
@@ -118,6 +120,29 @@ async fn green_needs_a_grant_and_amber_an_approval_too() {
     let incoming = group.newcomer.history.progress().unwrap().incoming;
     assert_eq!((incoming[0].received, incoming[0].oldest), (3, Some(NOW.0 + 10)));
     assert_eq!(origin.catalog.feed_head().unwrap(), feed_head, "the origin's readers see no change");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn follow_ups_go_to_those_who_had_it_and_are_still_in_the_group() {
+    let group = Group::start().await;
+    let publisher = &group.origin.services.publisher;
+    group.publish(1, 10, ["amber", "amber"]).await;
+
+    let revise = || {
+        let revised =
+            block_in_place(|| prepare_revision(publisher, &id(1), |_, _| UnitEdit::Keep)?.publish(publisher, None));
+        let recipients = revised.unwrap().hubs.into_iter().filter(|hub| !hub.released.is_empty());
+        Vec::from_iter(recipients.map(|hub| hub.country))
+    };
+    let count_followers = || publisher.find_unit_recipients(&id(1), None).unwrap().len();
+
+    group.change_roster(&ALL, None);
+    assert_eq!((count_followers(), revise()), (1, vec!["EE".to_owned()]));
+    assert_eq!((group.settle(), group.served(1)), (None, 0));
+
+    // That revision had to name EE, which still counts as a member of the group.
+    group.change_roster(&["AT", "LU"], None);
+    assert_eq!((count_followers(), revise()), (0, vec![]));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,12 +18,15 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
 use parking_lot::Mutex;
 
+use super::recall;
 use super::{ReportedSighting, SightingReporter, SightingService, find};
 use crate::catalog::SearchTerm;
 use crate::error::{ErrorKind, ServiceError};
 use crate::jobs::{Job, Next};
 use crate::log::is_append_accepted;
+use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
+use crate::publish::versions::followers::find_followers;
 use crate::publish::versions::history::PublishedVersion;
 use crate::publish::{self, ExecutionOutcome};
 
@@ -83,6 +86,9 @@ pub(super) fn forward_due_sightings(
     service: &SightingService,
     recent_audiences: &mut RecentAudiences,
 ) -> Result<(), ServiceError> {
+    recall::remove_sightings_of_withdrawn_batches(service)?;
+    recall::withdraw_batches_of_deleted_sightings(service, &service.store.sightings.sightings_due(DUE_MAX)?)?;
+
     let due = service.store.sightings.sightings_due(DUE_MAX)?;
     if due.is_empty() {
         return Ok(());
@@ -127,8 +133,14 @@ impl ForwardingRound {
 
         let snapshot = service.membership.snapshot();
         for (name, reported) in names.iter().zip(stored) {
-            let trusted = reported.filter(|reported| !reported.is_quarantined(&snapshot));
-            match trusted.and_then(|reported| routes.route_sighting(service, reported)) {
+            // A deleted one stays due until it is recalled.
+            let Some(reported) = reported else { continue };
+            if reported.is_quarantined(&snapshot) {
+                self.not_forwarded.push(*name);
+                continue;
+            }
+
+            match routes.route_sighting(service, reported) {
                 Some((audience, sighting)) => self.by_audience.entry(audience).or_default().push((*name, sighting)),
                 None => self.not_forwarded.push(*name),
             }
@@ -166,7 +178,8 @@ fn publish_and_mark_forwarded(
 
     // Release policy decides on each sighting, and may leave nothing to send.
     let addressing = Addressing { to: audience.hubs.clone(), only: true, ..Addressing::default() };
-    let parameters = PublishParameters { addressing, ..PublishParameters::default() };
+    let followers = Some(audience.hubs.clone());
+    let parameters = PublishParameters { addressing, followers, ..PublishParameters::default() };
     let mut planned = publish::plan_already_marked_object(
         &service.publisher,
         ParsedObject { object, warnings: Vec::new() },
@@ -188,22 +201,20 @@ fn publish_and_mark_forwarded(
         }
     }
 
-    Ok(service.store.sightings.settle_sightings(&names)?)
+    // One that was deleted meanwhile has left all the same.
+    service.store.sightings.settle_sightings(&names)?;
+    Ok(service.store.sightings.mark_sightings_due(&recall::select_deleted(service, &names)?)?)
 }
 
-/// Which hubs one release gave each unit to.
+/// Which hubs may hear more about each unit of one release.
 struct UnitRecipients {
     class_by_unit: Vec<u32>,
-    classes_by_hub: Vec<(HubId, BTreeSet<u32>)>,
+    classes_by_hub: BTreeMap<HubId, BTreeSet<u32>>,
 }
 
 impl UnitRecipients {
-    fn from_table(table: &ReleaseAudit) -> Self {
-        let recipients = table.recipients.iter().enumerate();
-        Self {
-            class_by_unit: Vec::from_iter(table.unit_classes()),
-            classes_by_hub: recipients.map(|(at, recipient)| (recipient.hub, table.released_classes(at))).collect(),
-        }
+    fn from_table(table: &ReleaseAudit, snapshot: &MembershipSnapshot) -> Self {
+        Self { class_by_unit: Vec::from_iter(table.unit_classes()), classes_by_hub: find_followers(table, snapshot) }
     }
 
     /// The hubs that got the unit at this position of the decision table.
@@ -249,14 +260,16 @@ impl SightingRoutes {
         }
     }
 
-    /// For this hub's own event, sightings go to every hub that received the attribute.
+    /// For this hub's own event, sightings go to every hub that received the attribute and is still addressed.
     fn find_for_own_event(
         service: &SightingService,
         event: &ObjectUuid,
         sighted: &[SearchTerm],
     ) -> Result<Self, ServiceError> {
         let (record, releases) = PublishedVersion::load_newest_record_and_releases(&service.publisher, event)?;
-        let tables = Vec::from_iter(releases.iter().map(|release| UnitRecipients::from_table(&release.table)));
+        let snapshot = service.membership.snapshot();
+        let tables =
+            Vec::from_iter(releases.iter().map(|release| UnitRecipients::from_table(&release.table, &snapshot)));
         let recipients =
             |unit: usize| BTreeSet::from_iter(tables.iter().flat_map(|table| table.list_hubs_given_unit(unit)));
         Ok(Self { is_own: true, attributes: build_attribute_routes(service, &record, sighted, recipients)? })

@@ -1,11 +1,12 @@
 //! Sightings of attributes, by accounts of this hub and by other hubs. They are stored beside the event, which only its
 //! owner changes.
 //!
-//! `reported` is the stored form, and `exchange` forwards them. Gateways ask policy who sees which.
+//! `reported` is the stored form, `exchange` forwards them, and `recall` takes them back. Gateways ask policy who sees which.
 
 mod exchange;
 mod false_positive_store;
 mod false_positives;
+mod recall;
 mod reported;
 mod summary;
 #[cfg(test)]
@@ -27,6 +28,7 @@ use crate::catalog::Catalog;
 use crate::log::LocalLog;
 use crate::membership::Membership;
 use crate::publish::Publisher;
+use crate::withdrawal::Withdrawals;
 
 pub use exchange::run_forwarding_loop;
 pub use false_positives::FalsePositives;
@@ -54,6 +56,7 @@ pub struct SightingService {
     pub(crate) catalog: Arc<Catalog>,
     /// Publishes objects of this hub.
     pub publisher: Arc<Publisher>,
+    withdrawals: Arc<Withdrawals>,
     disputed: parking_lot::Mutex<DisputedObjectCache>,
     reported_values: FalsePositiveStore,
     /// Serialises [`Self::store_unless_repeated`], because a double click sends two requests at once.
@@ -61,7 +64,8 @@ pub struct SightingService {
 }
 
 impl SightingService {
-    pub(crate) fn new(log: Arc<LocalLog>, catalog: Arc<Catalog>, publisher: Arc<Publisher>) -> Self {
+    pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>) -> Self {
+        let log = publisher.log().clone();
         let store = log.store.clone();
         let membership = log.membership.clone();
         let reported_values = FalsePositiveStore::new(store.clone());
@@ -70,8 +74,9 @@ impl SightingService {
             store,
             membership,
             log,
-            catalog,
+            catalog: publisher.catalog().clone(),
             publisher,
+            withdrawals,
             disputed: parking_lot::Mutex::default(),
             reported_values,
             repeat_check: parking_lot::Mutex::default(),

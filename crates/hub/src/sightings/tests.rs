@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cresset_interop::Formats;
 use cresset_interop::sightings::{SIGHTINGS_MEDIA_TYPE, Sighting, SightingKind};
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, RosterDigest, UnixSeconds};
 use cresset_protocol::object::marking::{Marking, Tlp};
@@ -15,6 +16,7 @@ use crate::publish::request::PublishQuery;
 use crate::publish::versions::history::PublishedVersion;
 use crate::startup::breach_fixture::BreachedHub;
 use crate::startup::fixture::TestHub;
+use crate::withdrawal::tests::replicate;
 
 const EVENT: ObjectUuid = ObjectUuid([7; 16]);
 const LABELS: [&str; 4] = ["tlp:green", "tlp:amber", "tlp:amber+strict", "tlp:red"];
@@ -125,6 +127,28 @@ async fn the_owner_passes_on_what_the_community_may_know() {
     // A sighting that its reporter marked TLP:AMBER is not forwarded.
     add(&service.store, &[seen(0, of_luxembourg(Tlp::Amber))]).unwrap();
     assert_eq!(told(service), countries(&[]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_sighting_is_recalled_and_the_rest_of_its_batch_stays() {
+    let alone = published().await;
+    let service = &alone.services.sightings;
+    let peer = alone.start_peer("EE", Formats::default()).await;
+    let known_to_peer = || {
+        replicate(&alone.services, &peer);
+        cresset_tasks::block_in_place(|| recall::remove_sightings_of_withdrawn_batches(&peer.sightings)).unwrap();
+        BTreeSet::from_iter(load_for_event(&peer.log.store, &EVENT).unwrap().iter().map(ReportedSighting::name))
+    };
+
+    let reported = [seen(0, by_account()), seen(0, by_account())];
+    let [deleted, rest] = reported.each_ref().map(ReportedSighting::name);
+    add(&service.store, &reported).unwrap();
+    assert_eq!(told(service), countries(&[("EE", 2), ("LU", 2)]));
+    assert_eq!(known_to_peer(), [deleted, rest].into());
+
+    service.store.sightings.remove_sighting(&deleted).unwrap();
+    assert_eq!(told(service), countries(&[("EE", 1), ("LU", 1)]));
+    assert_eq!(known_to_peer(), [rest].into());
 }
 
 /// Sightings must leave most of the hourly quota of audience keys for alerts.

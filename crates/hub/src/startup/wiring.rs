@@ -92,7 +92,7 @@ pub(super) fn build_services(
     let sites = Arc::new(SiteDeclarationService::new(publisher.clone()));
     let subjects = Arc::new(DataSubjectService::new(publisher.clone(), withdrawals.clone(), sites.clone(), ledger));
     let imports = Arc::new(ImportService::new(publisher.clone(), withdrawals.clone()));
-    let sightings = Arc::new(SightingService::new(log.clone(), catalog.clone(), publisher.clone()));
+    let sightings = Arc::new(SightingService::new(publisher.clone(), withdrawals.clone()));
 
     // Receiving from other hubs, and the upkeep of this hub's keys and log.
     let (notes, seen_notes) = mpsc::channel(SEEN_NOTES_MAX);

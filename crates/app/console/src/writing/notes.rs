@@ -1,5 +1,6 @@
 //! The forms for a new case, and for a note or an addition to a case.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -7,9 +8,10 @@ use askama::Template;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use cresset_alerts::cases::{CaseFilter, CaseForm, NoteForm, is_case};
+use cresset_alerts::cases::{CaseFilter, CaseForm, NoteForm, PublishDraft, is_case};
 use cresset_alerts::{AlertError, AlertService};
 use cresset_hub::access::Reader;
+use cresset_hub::inputs::{DerivationInput, DerivationInputs};
 use cresset_hub::text::title_with_exercise_marker;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
@@ -146,8 +148,24 @@ fn plan_note_and_redirect(
     let label = raised.map_or(label, forms::format_tlp_option);
 
     let note = NoteForm { about, text: form.text_area("text"), object, label, replaces };
-    let plan = |draft| plan_draft_and_redirect(operations, reader, draft, None, source).map_err(AlertError::from);
+    let quoted = list_quoted_objects(reader, form)?;
+    let plan = |mut draft: PublishDraft| {
+        draft.query.derived_from.get_or_insert_default().0.extend(quoted);
+        plan_draft_and_redirect(operations, reader, draft, None, source).map_err(AlertError::from)
+    };
     Ok(alerts.draft_note(&reader.with_red(), &note).and_then(plan))
+}
+
+/// The objects from which the note's values were taken, so that it is withdrawn with them.
+fn list_quoted_objects(reader: &Reader<'_>, form: &FormFields) -> Result<BTreeSet<DerivationInput>, PageError> {
+    let DerivationInputs(quoted) = form.text("quoted_objects").parse().unwrap_or_default();
+    for input in &quoted {
+        if reader.current_handle(&input.uuid)?.is_none() {
+            return Err(PageError::bad_request("A report from which these values were taken is no longer served.")
+                .with_hint("Select the values again."));
+        }
+    }
+    Ok(quoted)
 }
 
 fn render_case_form(viewer: &Viewer, form: FormFields) -> PageResult {

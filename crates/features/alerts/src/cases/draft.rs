@@ -169,6 +169,16 @@ impl AlertService {
             inputs.push(added.handle().as_input());
             part_markings.extend(added.view().units().markings().cloned());
         }
+
+        // A next version may still have the values that the note took from other objects.
+        if let Some(id) = &note.replaces
+            && let Some(earlier) = reader.current_handle(id).map_err(ServiceError::from)?
+        {
+            let replaced_object = note.earlier.as_ref().and_then(find_added_object_id);
+            let quoted = reader.list_visible_inputs(&earlier).map_err(ServiceError::from)?;
+            let quoted = quoted.iter().filter(|input| Some(input.object.uuid) != replaced_object);
+            inputs.extend(quoted.map(|input| input.as_input()));
+        }
         Ok(NoteBasis { marking, holders, inputs, part_markings })
     }
 

@@ -110,3 +110,23 @@ async fn a_false_positive_report_takes_its_value_out_of_detection_at_the_reporti
     net.sync();
     assert_eq!((fit(&net.ee), fit(&net.at).len()), (vec!["two.evil.example".to_owned()], 2));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_and_answers_go_when_their_object_is_withdrawn() {
+    let net = Net::start().await;
+    let by = operator();
+    let alert = net.at.alert(form("green", &[])).await;
+    net.sync();
+    let request = net.lu.send_message(&by, message("request", &alert.hyphenated(), "")).await.unwrap();
+    net.sync();
+    let form = MessageForm { all_holders: true, ..message("answer", &request.id, "") };
+    let answer = net.at.send_message(&by, form).await.unwrap();
+    assert_eq!(countries(&answer.recipients), ["EE", "LU"]);
+
+    // Each hub withdraws its own: the request, and the answer with its copy.
+    let [at, _, lu] = net.services();
+    assert_eq!(lu.withdrawals.list_derived_objects(&alert).unwrap(), [id(&request)].into());
+    let with_request = at.withdrawals.list_derived_objects(&id(&request)).unwrap();
+    assert!(with_request.contains(&id(&answer)) && with_request.len() == 2, "{with_request:?}");
+    assert!(!at.withdrawals.list_derived_objects(&alert).unwrap().is_disjoint(&with_request));
+}

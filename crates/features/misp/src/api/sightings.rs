@@ -70,7 +70,7 @@ pub(super) async fn add_to_attribute(api: Api, caller: Caller, params: MispParam
     add(api, caller, params).await
 }
 
-/// Deletes a sighting that the caller's organisation reported. Hubs that have received it keep it.
+/// Deletes a sighting that the caller's organisation reported, here and at the hubs that were told.
 #[utoipa::path(
     post,
     path = "/sightings/delete/{sighting}",

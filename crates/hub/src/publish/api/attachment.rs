@@ -24,6 +24,7 @@ use crate::publish::release::dispatch::{self, PublishMode, ReleaseRequest};
 use crate::publish::release::report::{describe_held_publish, describe_planned_object};
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishResponse;
+use crate::publish::versions::followers::find_followers;
 use crate::publish::{PlannedPublish, PublishError, Publisher, check_quality, check_second_person_approval, derived};
 
 /// Maximum distance in the log from a RELEASE entry to its per-recipient views: each hub has at most one view and one key grant.
@@ -98,15 +99,21 @@ impl Publisher {
         Ok(response)
     }
 
-    /// The hubs that received the key of a local manifest. Releases whose record is lost are ignored.
+    /// The hubs that received the key of a local manifest and are still addressed. Releases whose record is lost are ignored.
     pub fn find_key_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
+        let snapshot = self.membership.snapshot();
+        let find_holders = |table: &ReleaseAudit| {
+            let followers = find_followers(table, &snapshot);
+            find_key_recipients(table).into_iter().filter(move |hub| followers.contains_key(hub))
+        };
+
         let mut holders = BTreeSet::new();
         for record in
             load_own_versions(&self.catalog, id)?.iter().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE)
         {
-            holders.extend(self.find_release_table(record)?.iter().flat_map(find_key_recipients));
+            holders.extend(self.find_release_table(record)?.iter().flat_map(find_holders));
             for release in history::load_history_releases(&self.store, record)? {
-                holders.extend(self.find_release_table(&release)?.iter().flat_map(find_key_recipients));
+                holders.extend(self.find_release_table(&release)?.iter().flat_map(find_holders));
             }
         }
         Ok(holders)

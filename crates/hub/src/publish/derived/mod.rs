@@ -189,21 +189,48 @@ fn attach_inherited_inputs(service: &Publisher, plans: &mut [PlannedPublish]) ->
         let _prefetch =
             lineage::prefetch_sources_and_dependents(&service.store, plans.iter().map(|planned| planned.plan.object));
         for planned in plans {
-            planned.derivation = match validate_inherited_inputs(service, planned) {
-                Err(PublishError::Input(error)) => Derivation::Refused(InputError { input: None, ..error }),
-                derivation => derivation?,
-            };
+            let plan = &planned.plan;
+            if let Some(sources) = lineage::load_inherited_sources(&service.store, &plan.object, plan.version)? {
+                attach_unnamed_inputs(service, planned, sources)?;
+            }
         }
     }
     Ok(())
 }
 
-/// Checks inherited inputs. Expired or locally erased ones are allowed, since this version may be the one that removes their data.
-fn validate_inherited_inputs(service: &Publisher, planned: &PlannedPublish) -> Result<Derivation, PublishError> {
-    let Some(sources) = lineage::load_inherited_sources(&service.store, &planned.plan.object, planned.plan.version)?
-    else {
-        return Ok(Derivation::None);
+/// Adds the objects that a plan's text quotes to its inputs.
+pub(super) fn attach_quoted_inputs(
+    service: &Publisher,
+    planned: &mut PlannedPublish,
+    mut quoted: BTreeSet<LineageSource>,
+) -> Result<(), PublishError> {
+    if quoted.is_empty() || planned.derivation.check_not_refused().is_err() {
+        return Ok(());
+    }
+
+    quoted.extend(planned.derivation.sources().into_iter().flatten());
+    attach_unnamed_inputs(service, planned, quoted)
+}
+
+/// Sets inputs that the publisher has not named, and may not be allowed to know. A fault refuses only this object.
+fn attach_unnamed_inputs(
+    service: &Publisher,
+    planned: &mut PlannedPublish,
+    sources: BTreeSet<LineageSource>,
+) -> Result<(), PublishError> {
+    planned.derivation = match validate_unnamed_inputs(service, planned, sources) {
+        Err(PublishError::Input(error)) => Derivation::Refused(InputError { input: None, ..error }),
+        derivation => derivation?,
     };
+    Ok(())
+}
+
+/// Expired or locally erased inputs are allowed, since this version may be the one that removes their data.
+fn validate_unnamed_inputs(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    sources: BTreeSet<LineageSource>,
+) -> Result<Derivation, PublishError> {
     let mut checked = ValidatedSources::default();
     for source in sources {
         checked.add_source(service, source, &service.catalog.load_version_history(&source.uuid)?)?;

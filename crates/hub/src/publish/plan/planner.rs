@@ -14,6 +14,7 @@ use crate::order::{PublishParameters, describe_misp_distribution};
 use crate::parallel;
 use crate::publish::intake::parsing::parse_and_mark;
 use crate::publish::intake::{destroy_by, marking, related};
+use crate::publish::versions::followers::address_only_followers;
 use crate::publish::{Derivation, PlannedPublish, PublishError, Publisher, ReleaseObstacle, derived};
 use crate::review::quality::report::QualityFindings;
 use crate::review::unresolved_restriction_fingerprints;
@@ -61,6 +62,12 @@ pub(in crate::publish) fn plan_objects(
     }
 
     let mut plans = plan_with_engine(service, snapshot, engine, objects, parameters)?;
+    if related::format_has_cross_document_dependencies(format) {
+        for planned in &mut plans {
+            let quoted = related::find_quoted_documents(service, &planned.parsed.object)?;
+            derived::attach_quoted_inputs(service, planned, quoted)?;
+        }
+    }
 
     // Run the quality checks on all plans in parallel, and record the findings in each.
     let schema = format.schema();
@@ -165,7 +172,12 @@ impl<'a> Planner<'a> {
     ) -> Result<PlannedPublish, PublishError> {
         let Self { service, engine, roster, recipients, origin } = self;
         let schema = service.catalog.formats.schema(&parsed.object.media_type);
-        let plan = plan_release_in(schema, engine, &parsed.object, recipients, &parameters.addressing, origin)?;
+        let mut plan = plan_release_in(schema, engine, &parsed.object, recipients, &parameters.addressing, origin)?;
+        if let Some(followers) = &parameters.followers
+            && let Some(addressing) = address_only_followers(&plan.audit, followers)
+        {
+            plan = plan_release_in(schema, engine, &parsed.object, recipients, &addressing, origin)?;
+        }
 
         // Carry over what the publisher's options changed, such as an added label, for the response and the audit
         // record.

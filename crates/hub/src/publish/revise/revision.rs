@@ -7,11 +7,11 @@ use std::hash::{BuildHasher, RandomState};
 use cresset_crypto::random_bytes;
 use cresset_interop::Format;
 use cresset_interop::fields::text;
-use cresset_policy::Overrides;
+use cresset_policy::{Ceiling, Overrides};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
-use cresset_protocol::object::marking::Marking;
+use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
@@ -106,6 +106,7 @@ pub(crate) fn prepare_revision(
     edit: impl Fn(&dyn Schema, &Unit) -> UnitEdit,
 ) -> Result<RevisedDocument, ServiceError> {
     let (mut object, parameters) = load_current_object_and_parameters(service, uuid)?;
+    let parameters = service.limit_to_followers(uuid, parameters)?;
     let format = service.find_format(Some(&object.media_type));
     let version = object.version;
 
@@ -128,6 +129,29 @@ pub(crate) fn prepare_revision(
         return Ok(revised);
     }
     normalise_and_validate_revision(service, uuid, version, document, parameters, &floors)
+}
+
+impl Publisher {
+    /// Publishes at once a next version that only restricts or removes parts of a local object. Nobody gets more of it than
+    /// before, whatever its new labels. It blocks.
+    pub fn publish_restricted_version(
+        &self,
+        uuid: &ObjectUuid,
+        document: Vec<u8>,
+    ) -> Result<PublishedObject, ServiceError> {
+        let (object, parameters) = load_current_object_and_parameters(self, uuid)?;
+        let mut parameters = self.limit_to_followers(uuid, parameters)?;
+
+        // Whoever named the recipients did not name them for a stricter label.
+        let tlp = self.find_unit_recipients(uuid, None)?.into_values().max().unwrap_or(Tlp::Clear);
+        let unlimited = Ceiling { tlp, covers_unlabelled: true, covers_telemetry: true };
+        let ceiling = parameters.addressing.ceiling.unwrap_or(unlimited);
+        parameters.addressing.ceiling = Some(Ceiling { tlp: tlp.min(ceiling.tlp), ..ceiling });
+
+        let schema = self.catalog.formats.schema(&object.media_type);
+        let floors = MinimumMarkings::from_edited_object(schema, &object, &AppliedEdits::default());
+        normalise_and_validate_revision(self, uuid, object.version, document, parameters, &floors)?.publish(self, None)
+    }
 }
 
 /// Normalises an automatically edited `document`, and rehearses publishing it as the successor of `version`.

@@ -1,49 +1,123 @@
-//! Decides who gets a follow-up of a local object.
+//! Decides who gets a follow-up of a local object: the hubs that were given it and are still addressed.
+//!
+//! Revisions, alert updates, notes, messages, sightings and the content of attachments are follow-ups. A hub that has joined
+//! a sharing group since gets none of them, and neither does one that has left it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_policy::{Addressing, Ceiling, MarkingClass, ReleaseAudit};
+use cresset_protocol::ids::{GroupId, HubId, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 
-use super::history::PublishedVersion;
+use super::history::{PublishedVersion, ReleaseRecord};
 use crate::error::ServiceError;
+use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::publish::Publisher;
 
+/// The hubs that get the follow-ups of one release, each with the marking classes that it may hear more about.
+pub(crate) fn find_followers(table: &ReleaseAudit, snapshot: &MembershipSnapshot) -> BTreeMap<HubId, BTreeSet<u32>> {
+    let mut followers = BTreeMap::new();
+    for (position, recipient) in table.recipients.iter().enumerate() {
+        let Some(member) = snapshot.roster.hub(&recipient.hub) else { continue };
+        let groups = snapshot.groups_of(member);
+
+        let mut classes = table.released_classes(position);
+        classes.retain(|number| {
+            let class = table.classes.get(*number as usize);
+            class.is_some_and(|class| is_addressed(table, class, &recipient.hub, &groups))
+        });
+        if table.container_class().is_some_and(|container| classes.contains(&container)) {
+            followers.insert(recipient.hub, classes);
+        }
+    }
+    followers
+}
+
+/// Whether a hub that was given a class, and is in these `groups` now, is still among those for whom it was meant.
+fn is_addressed(table: &ReleaseAudit, class: &MarkingClass, hub: &HubId, groups: &BTreeSet<GroupId>) -> bool {
+    if class.groups.as_ref().is_some_and(|allowed| allowed.is_disjoint(groups)) {
+        return false;
+    }
+
+    let needs_no_address = !table.situation.only && (class.tlp <= Tlp::Green || class.groups.is_some());
+    needs_no_address || table.named.contains(hub) || !table.situation.addressed_groups.is_disjoint(groups)
+}
+
+/// Replaces an addressing that reaches other hubs than `followers`. `None` if the one in `table` does not.
+pub(in crate::publish) fn address_only_followers(
+    table: &ReleaseAudit,
+    followers: &BTreeSet<HubId>,
+) -> Option<Addressing> {
+    let mut to = BTreeSet::new();
+    let mut tlp = Tlp::Red;
+    let mut has_newcomers = false;
+    for (classes, hubs) in table.groups_of_recipients() {
+        has_newcomers |= hubs.iter().any(|hub| !followers.contains(hub));
+        if hubs.iter().all(|hub| !followers.contains(hub)) {
+            continue;
+        }
+
+        // Naming a hub releases every label to it, so the ceiling is what all of them would have got anyway.
+        let labels = classes.keys().filter_map(|class| Some(table.classes.get(*class as usize)?.tlp));
+        tlp = tlp.min(labels.max().unwrap_or(Tlp::Clear));
+        to.extend(hubs.into_iter().filter(|hub| followers.contains(hub)));
+    }
+
+    let unlimited = Ceiling { tlp, covers_unlabelled: true, covers_telemetry: true };
+    let ceiling = Ceiling { tlp, ..table.ceiling().unwrap_or(unlimited) };
+    has_newcomers.then_some(Addressing { to, only: true, groups: BTreeSet::new(), ceiling: Some(ceiling) })
+}
+
 impl Publisher {
-    /// The recipients of `unit` (default: the top-level unit) in a local object's newest version, with the strictest TLP each got.
+    /// The hubs that may hear more about `unit` (default: the top-level unit) of a local object, each with the strictest TLP
+    /// that it may hear about.
     pub fn find_unit_recipients(
         &self,
         id: &ObjectUuid,
         unit: Option<&ObjectUuid>,
     ) -> Result<BTreeMap<HubId, Tlp>, ServiceError> {
         let published = PublishedVersion::load_newest(self, id)?;
+        let position = published.units.iter().position(|candidate| unit.is_none() || candidate.uuid.as_ref() == unit);
+        let Some(position) = position else { return Ok(BTreeMap::new()) };
 
-        let mut labels = Vec::new();
-        let mut unit_position = if unit.is_none() { Some(0) } else { None };
-        for (position, candidate) in (0u32..).zip(published.units.iter()) {
-            labels.push(candidate.marking.tlp);
-            if unit_position.is_none() && candidate.uuid.as_ref() == unit {
-                unit_position = Some(position);
-            }
-        }
-        let Some(unit_position) = unit_position else { return Ok(BTreeMap::new()) };
-
-        // The hubs that got the unit at `unit_position`, each with the strictest of the `labels` of the units that came with it.
-        let mut holders = BTreeMap::new();
-        for release in &published.releases {
-            for (index, recipient) in release.table.recipients.iter().enumerate() {
-                let given_units = release.released_units(index);
-                if !given_units.contains(&unit_position) {
+        let snapshot = self.membership.snapshot();
+        let mut recipients = BTreeMap::new();
+        for ReleaseRecord { table, .. } in &published.releases {
+            let Some(unit_class) = table.unit_classes().nth(position) else { continue };
+            for (hub, classes) in find_followers(table, &snapshot) {
+                if !classes.contains(&unit_class) {
                     continue;
                 }
 
-                let given_labels = given_units.iter().filter_map(|position| labels.get(*position as usize));
-                let strictest = holders.entry(recipient.hub).or_insert(Tlp::Clear);
-                *strictest = given_labels.copied().fold(*strictest, Tlp::max);
+                let labels = classes.iter().filter_map(|class| Some(table.classes.get(*class as usize)?.tlp));
+                let strictest = recipients.entry(hub).or_insert(Tlp::Clear);
+                *strictest = labels.fold(*strictest, Tlp::max);
             }
         }
-        Ok(holders)
+        Ok(recipients)
+    }
+
+    /// The options for a next version that the hub, or an alert's sender, makes from the current one.
+    pub fn load_follow_up_parameters(&self, id: &ObjectUuid) -> Result<PublishParameters, ServiceError> {
+        let (_, parameters) = super::history::load_current_object_and_parameters(self, id)?;
+        self.limit_to_followers(id, parameters)
+    }
+
+    pub(in crate::publish) fn limit_to_followers(
+        &self,
+        id: &ObjectUuid,
+        mut parameters: PublishParameters,
+    ) -> Result<PublishParameters, ServiceError> {
+        let snapshot = self.membership.snapshot();
+        parameters.addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
+
+        // A named hub counts even if a restore has lost the record of what it got.
+        let mut followers = parameters.addressing.to.clone();
+        for release in PublishedVersion::load_newest_record_and_releases(self, id)?.1 {
+            followers.extend(find_followers(&release.table, &snapshot).into_keys());
+        }
+        Ok(PublishParameters { followers: Some(followers), ..parameters })
     }
 
     /// The addressing of the latest release of a local object.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, ObjectHandle, Reader, SearchTerm};
 use cresset_hub::detection::{DetectionDecision, IndicatorAssessor};
+use cresset_hub::inputs::DerivationInput;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::feature::citations;
 use cresset_interop::indicator::{Indicator, located_indicators};
@@ -82,6 +83,11 @@ impl ListedIndicator {
 
     pub fn object(&self) -> ObjectUuid {
         self.source.0.object.uuid
+    }
+
+    /// That object, as the input of a text that repeats the value.
+    pub fn as_input(&self) -> DerivationInput {
+        self.source.0.as_input()
     }
 
     fn reported_at(&self) -> u64 {

@@ -10,6 +10,7 @@ pub(in crate::publish) mod cache;
 pub(in crate::publish) mod dependents;
 mod gather;
 pub(in crate::publish) mod lookup;
+mod quoted;
 mod resent;
 pub(in crate::publish) mod rows;
 #[cfg(test)]
@@ -31,6 +32,7 @@ use cache::OpenedStixDocument;
 use lookup::StixLookup;
 
 pub(crate) use cache::PropagationState;
+pub(in crate::publish) use quoted::find_quoted_documents;
 pub(in crate::publish) use resent::{reassign_reused_uuids, renumber_resubmitted_documents};
 pub(in crate::publish) use rows::record_self_marked_objects;
 

@@ -17,6 +17,7 @@ use std::collections::{BTreeSet, HashMap};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{CtiObject, PathStep, Unit};
 use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 
 use self::node::hash_field;
@@ -24,6 +25,7 @@ use super::document::{LABELLED, OBJECTS, parse_header, read_string_list};
 use super::lattice::with_normalised_destroy_by;
 use super::stated_pap::unit_marks_pap_amber;
 use crate::values::json::{is_derived, keys};
+use crate::values::observable::{Observable, mentioned_in};
 
 pub use self::node::{Graph, Node};
 pub use class::IndexedMarkingClass;
@@ -161,6 +163,28 @@ impl Graph {
             .filter(|node| restate::is_neither_identity_nor_definition(&node.id))
             .map(|node| node.uuid)
             .collect()
+    }
+
+    /// What the document may quote: the ids in other documents that its objects refer to, and the values in the texts of those
+    /// objects. Authors, techniques and other objects that many documents repeat do not count.
+    pub fn find_quotations(&self, schema: &dyn Schema, units: &Units) -> (BTreeSet<ObjectUuid>, BTreeSet<Observable>) {
+        let mut named = BTreeSet::new();
+        let mut mentioned = BTreeSet::new();
+        for node in self.nodes() {
+            let is_elsewhere = |id: &ObjectUuid| !self.versions.contains_key(id) && !node.reusable_ids.contains(id);
+            let ids = Vec::from_iter(node.references.keys().copied().filter(is_elsewhere));
+            if ids.is_empty() {
+                continue;
+            }
+
+            let own_units = node.units.iter().filter_map(|number| units.get(*number));
+            let values = Vec::from_iter(own_units.flat_map(|unit| mentioned_in(schema, &unit)));
+            if !values.is_empty() {
+                named.extend(ids);
+                mentioned.extend(values);
+            }
+        }
+        (named, mentioned)
     }
 
     /// Whether another document has the same objects in the same order, however they are marked and cut into units.

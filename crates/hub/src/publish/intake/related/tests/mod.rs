@@ -3,6 +3,7 @@
 mod cases;
 mod copies;
 mod effects;
+mod quotes;
 mod splits;
 
 use std::collections::{BTreeMap, BTreeSet};
