@@ -23,6 +23,7 @@ mod placeholders;
 mod plain_search;
 mod pushed;
 mod raw;
+mod restrictions;
 mod revision;
 mod sighting;
 mod split;
@@ -54,6 +55,7 @@ pub use packed::{PackedEvent, PackedServedEvent};
 pub use placeholders::Placeholders;
 pub use plain_search::plain_matches;
 pub use pushed::{has_push_mark, restore_pushed_distribution};
+pub use restrictions::DraftRestrictions;
 pub use revision::{Revision, stated_version};
 pub use sighting::{
     ServedSighting, SightingReport, SightingReportSubject, SightingsByAttribute, WithSightings, pushed_sightings,

@@ -22,7 +22,7 @@ use crate::reader::{EventReader, EventView, ListingScope, MispEventService, OVER
 pub(super) const NOT_THEIRS: &str =
     "Only the organisation that submitted this event may change it. Others can propose changes or add notes.";
 const UNREADABLE: &str =
-    "A part of this draft cannot be read: ask an operator to run `cresset doctor`, or delete the draft.";
+    "A part of this draft cannot be read: ask an operator to run `cresset doctor`, or delete the event.";
 
 pub(super) struct EventEdit<S = ServedEvent> {
     pub(super) entry: ContributionEntry,

@@ -184,8 +184,6 @@ fn authorise_uuid_reuse(
     Ok(Some(previous))
 }
 
-const DRAFT_DELETED: &str =
-    "Draft of the next version deleted. The published version remains: delete the event again to withdraw it.";
 const WITHDRAWN: &str =
     "Every hub stops serving it, and keeps a hidden copy; `POST /withdrawals` can have those destroyed.";
 
@@ -320,83 +318,45 @@ pub(super) async fn unpublish_event(State(api): Api, OriginalUri(uri): OriginalU
     spawn_and_delay_not_found(work).await
 }
 
-/// Deletes an event's draft. If there is no draft, withdraws the event with class `error`.
+/// Deletes an event with its draft, and withdraws its published versions with class `error`.
 #[utoipa::path(
     post, path = "/events/delete/{event}", tag = "Events",
-    responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::MispSuccessResponse))
+    responses((status = 200, description = "The event is deleted, and no hub serves it.", body = schemas::MispSuccessResponse))
 )]
-pub(super) async fn delete_draft_or_withdraw(
-    State(api): Api,
-    OriginalUri(uri): OriginalUri,
-    upload: Upload,
-) -> JsonResult {
+pub(super) async fn delete_event(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
     let work = async move {
         let name = upload.parse_id_from_path()?;
-        let (event, deletion) = api.run_as_caller(&upload.writer, move |reader| delete_draft(reader, name)).await?;
+        let (event, is_live) = api.run_as_caller(&upload.writer, move |reader| delete_draft(reader, name)).await?;
 
-        let message = match deletion {
-            DraftDeletion::WholeEvent => "Event deleted.".to_owned(),
-            DraftDeletion::NextVersion => DRAFT_DELETED.to_owned(),
-            DraftDeletion::NoDraft => {
-                withdraw_event(&api, &upload.writer, event, "deleted by its organisation").await?;
-                format!("Event deleted. {WITHDRAWN}")
-            }
-        };
-        Ok(build_response_with_id(&api, uri.path(), &event, &message))
+        let mut text = "Event deleted.".to_owned();
+        if is_live {
+            withdraw_event(&api, &upload.writer, event, "deleted by its organisation").await?;
+            text = format!("{text} {WITHDRAWN}");
+        }
+        Ok(build_response_with_id(&api, uri.path(), &event, &text))
     };
     spawn_and_delay_not_found(work).await
 }
 
-/// What [`delete_draft`] has deleted.
-enum DraftDeletion {
-    /// Nothing: the event is published and has no draft.
-    NoDraft,
-    /// A draft without a published version.
-    WholeEvent,
-    /// A draft whose published version remains.
-    NextVersion,
-}
-
-/// Deletes the unpublished version of an event of the caller's organisation, if there is one.
-fn delete_draft(reader: &EventReader<'_>, name: EventName) -> Result<(ObjectUuid, DraftDeletion)> {
+/// Deletes the unpublished version of an event of the caller's organisation. Returns whether a published one remains.
+fn delete_draft(reader: &EventReader<'_>, name: EventName) -> Result<(ObjectUuid, bool)> {
     let contributions = reader.contributions();
-    let (locked, _, _lock) = lock_own_event(&reader.with_element_filter(Vec::new()), name)?;
-    let event = locked.contribution.event;
-    if locked.contribution.state == ContributionStatus::OnHold {
-        contributions.cancel_hold(&locked.contribution)?;
+    let (entry, _, _lock) = lock_own_event(&reader.with_element_filter(Vec::new()), name)?;
+    let event = entry.contribution.event;
+    if entry.contribution.state == ContributionStatus::OnHold {
+        contributions.cancel_hold(&entry.contribution)?;
     }
 
     // Reload the entry, because the event's hold window (its publishing delay) may just have ended.
     let entry =
         reader.find_and_reconcile_own_contribution(EventName::Uuid(event))?.ok_or_else(ApiError::event_not_found)?;
-    if entry.contribution.state == ContributionStatus::Published {
-        return Ok((event, DraftDeletion::NoDraft));
+    let is_live = contributions.is_live(&entry)?;
+    if !is_live && contributions.find_withdrawn_version(&entry)?.is_none() {
+        contributions.queue.remove_if_unchanged(&entry)?;
+    } else if entry.contribution.state != ContributionStatus::Published {
+        contributions.discard_draft_and_hold(&entry)?;
     }
-    Ok((event, revert_or_remove_draft(reader, entry)?))
-}
-
-/// Replaces a draft with the event's published version, or removes the event if it has none.
-fn revert_or_remove_draft(reader: &EventReader<'_>, entry: ContributionEntry) -> Result<DraftDeletion> {
-    let contributions = reader.contributions();
-    let Some(version) = contributions.find_published_version(&entry)? else {
-        if contributions.find_withdrawn_version(&entry)?.is_some() {
-            contributions.discard_draft_and_hold(&entry)?;
-        } else {
-            contributions.queue.remove_if_unchanged(&entry)?;
-        }
-        return Ok(DraftDeletion::WholeEvent);
-    };
-
-    // Go back to the published version, and to its authors if the draft has recorded them.
-    let draft = entry.contribution;
-    let authors = if draft.published == Some(version) { draft.published_authors.clone() } else { None };
-    contributions.queue.mark_published_and_destroy_document(Contribution {
-        version,
-        authors,
-        source_version: None,
-        ..draft
-    })?;
-    Ok(DraftDeletion::NextVersion)
+    Ok((event, is_live))
 }
 
 async fn withdraw_event(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, reason: &str) -> Result<()> {
@@ -409,10 +369,10 @@ async fn withdraw_event(api: &Arc<ApiState>, caller: &Caller, uuid: ObjectUuid, 
     delete,
     path = "/events/{event}",
     tag = "Events",
-    responses((status = 200, description = "The draft was deleted, or the event was withdrawn.", body = schemas::MispSuccessResponse))
+    responses((status = 200, description = "The event is deleted, and no hub serves it.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_event_alias(api: Api, uri: OriginalUri, upload: Upload) -> JsonResult {
-    delete_draft_or_withdraw(api, uri, upload).await
+    delete_event(api, uri, upload).await
 }
 
 fn build_response_with_id(api: &ApiState, path: &str, event: &ObjectUuid, text: &str) -> Json<Value> {

@@ -66,7 +66,7 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(add_named_parameter_paths(routes!(event_writes::publish_or_submit_event)))
         .routes(routes!(event_writes::publish_event_alias))
         .routes(add_named_parameter_paths(routes!(event_writes::unpublish_event)))
-        .routes(add_named_parameter_paths(routes!(event_writes::delete_draft_or_withdraw)))
+        .routes(add_named_parameter_paths(routes!(event_writes::delete_event)))
         .routes(routes!(push::select_events_to_push))
         .routes(routes!(push::advertise_report_support))
         .routes(routes!(events::view_event_alias))

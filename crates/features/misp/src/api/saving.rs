@@ -1,5 +1,5 @@
 //! Saves a changed event as a draft, for an operator's review or by publishing it, and tells the author who receives
-//! it.
+//! it. A restriction or deletion never waits in a draft: it is applied to the published version at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,8 +13,12 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::publish::PublishDocument;
 use cresset_hub::publish::response::{PublishResponse, PublishedObject};
 use cresset_hub::review::quality::report::QualityFindings;
+use cresset_interop::Format;
+use cresset_interop::misp::MispFormat;
 use cresset_interop::misp::served::{EventName, Fields, ServedEvent};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_misp_events::{DraftRestrictions, Revision};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::object::cti::CtiObject;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -99,12 +103,24 @@ pub(super) async fn save_submit_or_publish(
     publish_without_review(api, caller, pending).await
 }
 
-async fn save_unpublished(api: &Arc<ApiState>, caller: Caller, pending: PendingVersion) -> Result<SavedEvent> {
+async fn save_unpublished(api: &Arc<ApiState>, caller: Caller, mut pending: PendingVersion) -> Result<SavedEvent> {
     let state = if pending.is_published { ContributionStatus::Submitted } else { ContributionStatus::Draft };
     let work = move |api: &ApiState| {
         // Reject documents that could never be published.
-        let marked = api.publisher.parse_single_object(&pending.document).map_err(ServiceError::from)?;
+        let parse = |document: &[u8]| api.publisher.parse_single_object(document).map_err(ServiceError::from);
+        let mut marked = parse(&pending.document)?;
         cancel_hold(api, &pending)?;
+
+        if let Some(restricted) = restrict_published_version(api, &mut pending, &marked)?
+            && pending.version <= restricted
+        {
+            pending.version = ObjectVersion(restricted.0.saturating_add(1));
+            let mut revision = Revision::default();
+            revision.set_version(pending.version);
+            pending.document = revision.apply(&pending.document)?;
+            marked = parse(&pending.document)?;
+        }
+
         let contribution = build_contribution(api, &caller, &pending, state.clone());
         api.contributions.save(contribution, pending.document, Some(marked))?;
         api.hub.activity().record_write(WriteAction::Saved, pending.event);
@@ -112,6 +128,29 @@ async fn save_unpublished(api: &Arc<ApiState>, caller: Caller, pending: PendingV
         Ok(SavedEvent { event: pending.event, title: pending.title, state, release: None })
     };
     run_blocking_with_state(api, work).await
+}
+
+/// Applies the restrictions and deletions of a `draft` to the event's published version. Returns the version that this makes.
+fn restrict_published_version(
+    api: &ApiState,
+    pending: &mut PendingVersion,
+    draft: &CtiObject,
+) -> Result<Option<ObjectVersion>> {
+    let Some(previous) = pending.previous.as_mut().filter(|previous| previous.published.is_some()) else {
+        return Ok(None);
+    };
+    let Some((version, Some(view))) = api.publisher.open_local_version(&pending.event)? else { return Ok(None) };
+    let Some(restrictions) = DraftRestrictions::between(view.units(), &draft.units) else { return Ok(None) };
+
+    let published = MispFormat.rebuild(&view).map_err(ServiceError::internal)?;
+    drop(view);
+    let next = ObjectVersion(version.0.saturating_add(1));
+    let Some(document) = restrictions.apply(&published, next)? else { return Ok(None) };
+
+    // The draft is now based on that version, and outlives the destruction of the earlier one.
+    let next = ObjectVersion(api.publisher.publish_restricted_version(&pending.event, document)?.version);
+    previous.published = Some(next);
+    Ok(Some(next))
 }
 
 /// Publishes a version without review, and records it as the contribution of the caller's organisation.

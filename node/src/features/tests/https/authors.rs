@@ -34,9 +34,9 @@ async fn an_author_sees_untags_and_deletes_what_they_labelled_beyond_their_clear
         bench.done(&author, "/tags/removeTagFromObject", tagging).await;
         assert_eq!(seen(&bench, &colleague).await, [value(0)]);
     }
-    // This also holds after publishing, and after a draft of the next version is deleted.
+    // This also holds after publishing, and in a draft of the next version.
     bench.done(&author, "/tags/attachTagToObject", json!({ "uuid": uuid(0), "tag": "tlp:red" })).await;
-    for act in ["publish", "edit", "delete"] {
+    for act in ["publish", "edit"] {
         bench.done(&author, &format!("/events/{act}/{LAYERED}"), json!({})).await;
         assert_eq!(seen(&bench, &author).await, [value(0)], "{act}");
         // The TLP:RED value is still hidden from exports, and from a server that pulls with the author's key.

@@ -135,12 +135,11 @@ async fn an_event_goes_from_draft_to_draft_and_others_see_what_is_published() {
     assert_eq!(values(&bench.view(&reader).await.unwrap()), ["a.example", "https://b.example/"]);
     assert_eq!(bench.view(&writer).await.unwrap()["published"], true);
 
-    // The next version is a draft, and readers still see the published version.
+    // An addition stays in the draft of the next version, but a deletion applies at once.
+    bench.done(&writer, &format!("/attributes/add/{DRAFT}"), json!({ "type": "domain", "value": "c.example" })).await;
     bench.done(&writer, &format!("/attributes/delete/{ATTRIBUTE}"), json!({})).await;
-    assert_eq!(values(&bench.view(&writer).await.unwrap()), ["https://b.example/"]);
-    assert_eq!(values(&bench.view(&reader).await.unwrap()).len(), 2);
-    let deleted = bench.done(&writer, &format!("/events/delete/{DRAFT}"), Value::Null).await;
-    assert!(deleted["message"].as_str().unwrap().contains("The published version remains"), "{deleted}");
+    assert_eq!(values(&bench.view(&writer).await.unwrap()), ["https://b.example/", "c.example"]);
+    assert_eq!(values(&bench.view(&reader).await.unwrap()), ["https://b.example/"]);
     let third =
         bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Third", "published": true })).await;
     assert_eq!((&third["Event"]["published"], &third["Event"]["info"]), (&json!(true), &json!("Third")));
@@ -149,6 +148,29 @@ async fn an_event_goes_from_draft_to_draft_and_others_see_what_is_published() {
     assert!(unpublished["message"].as_str().unwrap().contains("Every hub stops serving it"), "{unpublished}");
     assert_eq!(bench.view(&writer).await.unwrap()["published"], false);
     assert!(bench.view(&reader).await.is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_draft_delays_neither_a_restriction_nor_a_deletion() {
+    let changes = [
+        ("/tags/attachTagToObject".to_owned(), json!({ "uuid": DRAFT, "tag": "tlp:red" })),
+        (format!("/events/edit/{DRAFT}"), json!({ "distribution": "0" })),
+        (format!("/events/delete/{DRAFT}"), Value::Null),
+    ];
+    for (target, change) in changes {
+        let bench = Bench::open().await;
+        let writer = bench.account(AccountKind::Person, &["publishes"]);
+        let reader = bench.stranger(&[]);
+        bench.done(&writer, "/events/add", event(DRAFT, "Beacons", "tlp:green")).await;
+        let addition = json!({ "type": "domain", "value": "added.example" });
+        bench.done(&writer, &format!("/attributes/add/{DRAFT}"), addition).await;
+        assert!(!values(&bench.view(&reader).await.unwrap()).contains(&"added.example"));
+
+        bench.done(&writer, &target, change).await;
+        assert!(bench.view(&reader).await.is_none(), "{target}");
+        let keeps_addition = bench.view(&writer).await.is_some_and(|draft| values(&draft).contains(&"added.example"));
+        assert_eq!(keeps_addition, !target.contains("delete"), "{target}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
