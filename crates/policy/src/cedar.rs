@@ -16,7 +16,7 @@ use crate::input::{
     CONTRIBUTION_TIER_MAX, Client, DecisionContext, DecisionInput, HubPrincipal, Lane, MarkingClass, ObjectFacts,
     PolicyAction, Principal,
 };
-use crate::sharing::OPERATORS;
+use crate::sharing::{NOTICES, OPERATORS};
 
 /// The entity id of every `CtiObject`: rules decide about marking classes, never about individual objects.
 pub(crate) const CLASS: &str = "class";
@@ -240,9 +240,10 @@ impl EntityBuilder {
         &self,
         class: &MarkingClass,
         object: &ObjectFacts,
-    ) -> [(&'static str, Option<Expr>); 8] {
+    ) -> [(&'static str, Option<Expr>); 9] {
         [
             ("origin", object.origin.map(|origin| Expr::new_entity_uid(self.build_hub_uid(&origin.hub)))),
+            ("notice", (object.source.as_deref() == Some(NOTICES)).then(|| Expr::new_bool(true))),
             ("logged", object.logged.map(|time| encode_seconds(time.0))),
             ("anchoring", object.anchoring.map(encode_enum)),
             ("releasableTo", class.releasable_to.as_ref().map(encode_countries)),

@@ -14,7 +14,7 @@ use crate::bundle::{Layer, PolicyBundle};
 use crate::cedar::{CedarInput, EntityBuilder, IdentifierForm, is_embargoed, is_expired};
 use crate::decision::{DEFAULT_DENY, Decision, EVALUATION_FAILED, Obligation, Outcome, Rule};
 use crate::input::{CarrierScope, Client, DecisionContext, DecisionInput, HubPrincipal, MarkingClass};
-use crate::sharing::SharingTable;
+use crate::sharing::{NOTICES, SharingTable};
 
 pub(crate) mod bounds;
 mod load;
@@ -316,7 +316,7 @@ impl Engine {
         let s = &input.situation;
         let phase = (is_embargoed(&input.marking, s), is_expired(&input.marking, s));
         let times = self.reads_clock.then_some((s.now, s.object.logged));
-        let source = self.reads_source.then_some(&s.object.source);
+        let source = self.filter_source(s.object.source.as_deref());
         let canonical = codec::encode(&(
             (input.question, &input.marking, &input.principal, phase, times, source),
             (s.lane, s.only, &s.addressed_groups, s.own_country, &s.own_groups, s.own_hub),
@@ -333,6 +333,11 @@ impl Engine {
     /// Whether any rule reads `resource.source`. If none does, callers can skip that lookup.
     pub fn reads_source(&self) -> bool {
         self.reads_source
+    }
+
+    /// Returns the source if it can change a decision.
+    pub(crate) fn filter_source<'s>(&self, source: Option<&'s str>) -> Option<&'s str> {
+        source.filter(|source| self.reads_source || (*source == NOTICES && !self.sharing.limits.is_empty()))
     }
 
     /// Resets the sector and `public_body` of a client if no rule mentions them. Every decision for the result equals that for

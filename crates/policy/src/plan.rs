@@ -4,7 +4,7 @@ pub mod approval;
 mod build;
 pub mod file;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -228,13 +228,17 @@ impl ReleaseAudit {
     /// The input of one decision, rebuilt.
     pub fn input(&self, class: u32, recipient: usize) -> Option<DecisionInput> {
         let marking = self.classes.get(usize::try_from(class).ok()?)?.clone();
-        let mut hub = self.recipients.get(recipient)?.clone();
+        Some(self.input_for(marking, self.recipients.get(recipient)?.clone()))
+    }
+
+    /// The input for releasing a class to a hub under the addressing of this table, and at its time.
+    pub fn input_for(&self, marking: MarkingClass, mut hub: HubPrincipal) -> DecisionInput {
         let mut context = self.build_decision_context();
         if self.ceiling.is_some_and(|ceiling| !ceiling.covers(&marking, context.object.kind)) {
             hub.named = false;
             context.addressed_groups.clear();
         }
-        Some(DecisionInput::release(marking, hub, context))
+        DecisionInput::release(marking, hub, context)
     }
 
     /// The marking classes released to a recipient. Empty if the object's top-level unit is withheld, as all others depend on it.

@@ -9,4 +9,4 @@ mod table;
 mod tests;
 
 pub(crate) use self::compile::{compile, read_embedded};
-pub use self::table::{Destination, Limit, OPERATORS, Share, SharingError, SharingTable, group_alias};
+pub use self::table::{Destination, Limit, NOTICES, OPERATORS, Share, SharingError, SharingTable, group_alias};

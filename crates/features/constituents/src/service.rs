@@ -10,7 +10,7 @@ use cresset_api::reading::internal_principal;
 use cresset_gateway::accounts::{Account, AccountIndex, Accounts};
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{
-    AccessService, AccountId, CarriedMarkings, Extract, ObjectHandle, OutputTarget, Principal, ReadGrant, Reader,
+    AccessService, AccountId, CarriedMarkings, Exit, Extract, ObjectHandle, OutputTarget, Principal, ReadGrant, Reader,
 };
 use cresset_interop::assets::{Asset, Assets};
 use cresset_interop::csaf::CSAF_MEDIA_TYPE;
@@ -109,7 +109,8 @@ impl ConcernService {
 }
 
 /// The kind of output that policy is asked to allow for constituents' feeds and notifications.
-pub(crate) const OUTPUT: OutputTarget = OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise);
+pub(crate) const OUTPUT: OutputTarget =
+    OutputTarget::for_third_party(Exit::Account, ExportSurface::Feed, CarriedMarkings::Exercise);
 
 /// Asset matches, shared between accounts that registered the same product.
 pub(crate) type Reasons = Vec<Arc<AssetMatchReason>>;

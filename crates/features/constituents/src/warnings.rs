@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use cresset_alerts::{Alert, AlertEntry, AlertFilter, AlertService};
 use cresset_gateway::accounts::Account;
-use cresset_hub::access::Reader;
+use cresset_hub::access::{Exit, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_messages::Locale;
 use cresset_protocol::ids::ObjectUuid;
@@ -125,14 +125,14 @@ impl ConcernService {
         Ok(warnings)
     }
 
-    /// A warning as the account's own page has it. `None` unless it is open, and the account may read it and why it is
+    /// A warning for a mail to the account. `None` unless it is open, and the account may be sent it and why it is
     /// concerned.
     pub fn find_open_warning(
         &self,
         account: &Account,
         id: &ObjectUuid,
     ) -> Result<Option<WarningConcern>, ServiceError> {
-        self.find_relevant_warning(&self.account_reader(account), account, id)
+        self.find_relevant_warning(&self.account_reader(account).for_forwarding(Exit::Notify), account, id)
     }
 
     /// The state of a warning, if [`Self::find_open_warning`] would find it. This is for staff, so it is not recorded as a
@@ -142,7 +142,7 @@ impl ConcernService {
         account: &Account,
         id: &ObjectUuid,
     ) -> Result<Option<AlertEntry>, ServiceError> {
-        let reader = self.account_reader(account).for_internal_use();
+        let reader = self.account_reader(account).for_forwarding(Exit::Notify).for_internal_use();
         Ok(self.find_relevant_warning(&reader, account, id)?.map(|warning| warning.entry))
     }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use cresset_api::reading::internal_principal;
 use cresset_crypto::random_bytes;
 use cresset_gateway::connector::AccountPin;
-use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Principal, Query, Reader};
+use cresset_hub::access::{CarriedMarkings, Exit, ObjectHandle, OutputTarget, Principal, Query, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_interop::matching::{LIFETIME_S, MATCHABLE_PURPOSE, MatchBody, TAGS_MAX, TAGS_MIN};
@@ -237,7 +237,7 @@ impl MatchingService {
 
     /// Returns the reader that determines which objects are offered.
     pub(crate) fn pin_account_and_create_reader(&self, setting: Option<&str>) -> Result<Reader<'_>, ServiceError> {
-        let output = OutputTarget::for_third_party(ExportSurface::Misp, CarriedMarkings::None);
+        let output = OutputTarget::for_third_party(Exit::Matching, ExportSurface::Misp, CarriedMarkings::None);
         let principal = match setting {
             Some(setting) => self.resolve_and_pin_account(setting)?,
             None => internal_principal("matching", Client::ORGANISATION),

@@ -10,7 +10,7 @@ use cresset_api::reading::internal_principal;
 use cresset_constituents::ConcernService;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{
-    AccessService, AuthorisedView, CarriedMarkings, OutputTarget, Principal, Reader, SearchTerm, TermMatcher,
+    AccessService, AuthorisedView, CarriedMarkings, Exit, OutputTarget, Principal, Reader, SearchTerm, TermMatcher,
 };
 use cresset_hub::error::ServiceError;
 use cresset_interop::observable::SearchValue;
@@ -20,7 +20,8 @@ use cresset_protocol::ids::ObjectUuid;
 
 use crate::config::{ChannelConfig, NotificationTopic};
 
-const OUTPUT: OutputTarget = OutputTarget::for_third_party(ExportSurface::Misp, CarriedMarkings::Exercise);
+const OUTPUT: OutputTarget =
+    OutputTarget::for_third_party(Exit::Notify, ExportSurface::Misp, CarriedMarkings::Exercise);
 
 /// The services that one channel reads from. Every method blocks.
 pub(crate) struct ChannelSources {

@@ -188,15 +188,14 @@ impl AccessDecider<'_> {
         };
         let mut obligations = self.evaluate_policy(&input)?;
 
-        // Training and AI assistants each need a further permit, whose redactions apply too.
+        // Training and a named exit each need a further permit, whose redactions apply too.
         if self.is_training {
             let training = DecisionInput::train(class.clone(), client.clone(), context.clone());
             obligations.extend(self.evaluate_policy(&training)?);
         }
-        if self.output.is_assistant() {
-            let assistant =
-                DecisionInput::export(class.clone(), client.clone(), ExportSurface::Assistant, context.clone());
-            obligations.extend(self.evaluate_policy(&assistant)?);
+        if let Some(exit) = self.output.exit_surface(class) {
+            let leaving = DecisionInput::export(class.clone(), client.clone(), exit, context.clone());
+            obligations.extend(self.evaluate_policy(&leaving)?);
         }
 
         Some(obligations)

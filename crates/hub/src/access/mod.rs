@@ -60,7 +60,7 @@ pub use lanes::{READERS_MAX, ReadLane};
 pub use lineage::InheritedMarkings;
 pub use list::{ObjectDescription, VisibleObject};
 pub use open::AuthorisedView;
-pub use output::{CarriedMarkings, OutputTarget, TransferBoundary};
+pub use output::{CarriedMarkings, Exit, OutputTarget, TransferBoundary};
 pub use reader::{ALL_OBJECTS, Principal, Reader, ScanStep};
 pub use service::{AccessService, AnchoringSummary, DefaultPap, GrowthLimit, HeldBackObject, HeldBackObjects};
 pub use sources::{ObjectSource, Reporter, SourceGrouper, SourceGroups};

@@ -32,11 +32,24 @@ pub enum CarriedMarkings {
     All,
 }
 
+/// The way by which an output for third parties leaves, so that a national limit can close it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Exit {
+    /// Straight to the account, whose kind tells policy all that it needs.
+    Account,
+    /// Mail, webhooks and early warnings.
+    Notify,
+    MispServers,
+    Matching,
+    /// A partner consortium.
+    Bridges,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum OutputDestination {
     Staff,
     Machine,
-    Outside,
+    Outside(Exit),
     Assistant,
 }
 
@@ -60,8 +73,8 @@ impl OutputTarget {
 
     /// For third parties and for systems that forward data, such as a chat service or a MISP server. Embargoed data is hidden
     /// unless the output carries [all marks](CarriedMarkings::All).
-    pub const fn for_third_party(surface: ExportSurface, marks: CarriedMarkings) -> Self {
-        Self { surface, destination: OutputDestination::Outside, marks, lane: ReadLane::Bulk }
+    pub const fn for_third_party(exit: Exit, surface: ExportSurface, marks: CarriedMarkings) -> Self {
+        Self { surface, destination: OutputDestination::Outside(exit), marks, lane: ReadLane::Bulk }
     }
 
     /// The export surface passed to the policy engine.
@@ -87,12 +100,26 @@ impl OutputTarget {
         Self { surface: ExportSurface::BlockList, marks: CarriedMarkings::None, ..self }
     }
 
-    pub(super) const fn for_forwarding(self) -> Self {
-        if self.is_assistant() { self } else { Self { destination: OutputDestination::Outside, ..self } }
+    pub(super) const fn for_forwarding(self, exit: Exit) -> Self {
+        if self.is_assistant() { self } else { Self { destination: OutputDestination::Outside(exit), ..self } }
     }
 
     pub(super) const fn is_assistant(self) -> bool {
         matches!(self.destination, OutputDestination::Assistant)
+    }
+
+    /// The surface of the additional `export` that policy must permit for this class, if any.
+    pub(super) fn exit_surface(self, class: &MarkingClass) -> Option<ExportSurface> {
+        match self.destination {
+            OutputDestination::Staff | OutputDestination::Machine | OutputDestination::Outside(Exit::Account) => None,
+            // Nothing exports TLP:RED. A notification says only that an alert has arrived.
+            OutputDestination::Outside(Exit::Notify) if class.tlp == Tlp::Red => None,
+            OutputDestination::Outside(Exit::Notify) => Some(ExportSurface::Notify),
+            OutputDestination::Outside(Exit::MispServers) => Some(ExportSurface::MispServers),
+            OutputDestination::Outside(Exit::Matching) => Some(ExportSurface::Matching),
+            OutputDestination::Outside(Exit::Bridges) => Some(ExportSurface::Bridges),
+            OutputDestination::Assistant => Some(ExportSurface::Assistant),
+        }
     }
 
     /// Whether the output may include units of this marking class at `now`.
@@ -104,7 +131,7 @@ impl OutputTarget {
         let may_go_there = match self.destination {
             OutputDestination::Staff => true,
             OutputDestination::Machine => class.tlp < Tlp::Red,
-            OutputDestination::Outside => keeps_embargo,
+            OutputDestination::Outside(_) => keeps_embargo,
             OutputDestination::Assistant => {
                 let is_personal = class.identifier_role > IdentifierRole::Attacker;
                 keeps_embargo && class.tlp <= Tlp::Amber && class.pap < Pap::Red && !is_internal && !is_personal

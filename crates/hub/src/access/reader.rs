@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::decision::AccessDecider;
 use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
-use super::output::OutputTarget;
+use super::output::{Exit, OutputTarget};
 use super::service::{AccessService, HeldBackObjects};
 use crate::activity::{
     AccessAction, AccountId, Activity, ActivityLog, ActivityRecord, Actor, ObjectRead, Requester, Subject,
@@ -120,9 +120,9 @@ impl Reader<'_> {
 
     /// Returns a copy whose output is treated as [a third party's](OutputTarget::for_third_party), for a caller
     /// that forwards the results.
-    pub fn for_forwarding(&self) -> Self {
+    pub fn for_forwarding(&self, exit: Exit) -> Self {
         let mut reader = self.clone();
-        reader.decider.output = self.output().for_forwarding();
+        reader.decider.output = self.output().for_forwarding(exit);
         reader
     }
 

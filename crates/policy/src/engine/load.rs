@@ -61,10 +61,11 @@ impl EngineBuilder {
     /// Starts building a Cedar policy engine that has no policies yet. Of `baseline`, the built-in rule set, it
     /// takes only the schema, which declares the attributes that rules may use. Fails if that cannot be parsed.
     pub(crate) fn new(baseline: &PolicyBundle) -> Result<Self, EngineError> {
-        // `history` and `source` are newer than the schema, and are patched in here. Editing the schema itself would
-        // change the baseline's digest, by which existing logs and saved decisions refer to it.
+        // `history`, `source` and `notice` are newer than the schema, and are patched in here. Editing the schema
+        // would change the baseline's digest, by which existing logs and saved decisions refer to it.
         let schema_text = baseline.schema.replacen("type Release = {", "type Release = { history: Bool,", 1);
-        let schema_text = schema_text.replacen("entity CtiObject = {", "entity CtiObject = { source: String,", 1);
+        let schema_text =
+            schema_text.replacen("entity CtiObject = {", "entity CtiObject = { source: String, notice?: Bool,", 1);
         let (schema, _warnings) =
             Schema::from_cedarschema_str(&schema_text).map_err(|e| build_policy_text_error(baseline, e))?;
 

@@ -149,7 +149,7 @@ fn build_context(
     addressing: &Addressing,
     origin: &ReleaseOrigin,
 ) -> DecisionContext {
-    let source = if engine.reads_source() { origin.source.clone() } else { None };
+    let source = engine.filter_source(origin.source.as_deref()).map(str::to_owned);
     DecisionContext {
         object: ObjectFacts { kind: object.kind, source, ..ObjectFacts::default() },
         lane: origin.lane,

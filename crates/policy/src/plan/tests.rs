@@ -8,13 +8,13 @@ use crate::engine::Engine;
 use crate::render;
 use crate::replay::{BundleSet, ReplayResult, replay};
 
-pub(super) const GROUP: GroupId = GroupId([7; 16]);
-pub(super) const AT: HubId = HubId([1; 16]);
-pub(super) const EE: HubId = HubId([2; 16]);
-pub(super) const LU: HubId = HubId([3; 16]);
-pub(super) const FI: HubId = HubId([4; 16]);
+pub(crate) const GROUP: GroupId = GroupId([7; 16]);
+pub(crate) const AT: HubId = HubId([1; 16]);
+pub(crate) const EE: HubId = HubId([2; 16]);
+pub(crate) const LU: HubId = HubId([3; 16]);
+pub(crate) const FI: HubId = HubId([4; 16]);
 
-pub(super) fn origin() -> ReleaseOrigin {
+pub(crate) fn origin() -> ReleaseOrigin {
     ReleaseOrigin {
         source: None,
         hub: AT,
@@ -24,7 +24,7 @@ pub(super) fn origin() -> ReleaseOrigin {
     }
 }
 
-pub(super) fn recipient(hub: HubId, country: &str, groups: &[GroupId]) -> Recipient {
+pub(crate) fn recipient(hub: HubId, country: &str, groups: &[GroupId]) -> Recipient {
     Recipient {
         hub,
         country: Country::parse(country).unwrap(),
@@ -38,7 +38,7 @@ pub(super) fn recipient(hub: HubId, country: &str, groups: &[GroupId]) -> Recipi
     }
 }
 
-pub(super) fn recipients() -> Vec<Recipient> {
+pub(crate) fn recipients() -> Vec<Recipient> {
     vec![
         recipient(AT, "AT", &[GROUP]),
         recipient(EE, "EE", &[GROUP]),
@@ -47,20 +47,20 @@ pub(super) fn recipients() -> Vec<Recipient> {
     ]
 }
 
-pub(super) fn unit(kind: UnitKind, type_name: &str, marking: Marking) -> Unit {
+pub(crate) fn unit(kind: UnitKind, type_name: &str, marking: Marking) -> Unit {
     Unit { kind, type_name: type_name.to_owned(), uuid: None, marking, attributes: Vec::new() }
 }
 
-pub(super) fn stated(handling: HandlingRules) -> Marking {
+pub(crate) fn stated(handling: HandlingRules) -> Marking {
     Marking::stated(handling).unwrap()
 }
 
-pub(super) fn attribute(marking: Marking) -> Unit {
+pub(crate) fn attribute(marking: Marking) -> Unit {
     unit(UnitKind::Attribute, "ip-dst", marking)
 }
 
 /// A GREEN event with one unit of every sort.
-pub(super) fn event() -> CtiObject {
+pub(crate) fn event() -> CtiObject {
     let green = Marking::new(Tlp::Green);
     object(
         green.clone(),
@@ -79,7 +79,7 @@ pub(super) fn event() -> CtiObject {
     )
 }
 
-pub(super) fn object(container: Marking, units: Vec<Unit>) -> CtiObject {
+pub(crate) fn object(container: Marking, units: Vec<Unit>) -> CtiObject {
     let mut all = vec![unit(UnitKind::Container, "event", container.clone())];
     all.extend(units);
     CtiObject {
@@ -94,19 +94,19 @@ pub(super) fn object(container: Marking, units: Vec<Unit>) -> CtiObject {
     }
 }
 
-pub(super) fn plan(object: &CtiObject, addressing: &Addressing) -> ReleasePlan {
+pub(crate) fn plan(object: &CtiObject, addressing: &Addressing) -> ReleasePlan {
     plan_release_in(&MispSchema, &Engine::baseline().unwrap(), object, &recipients(), addressing, &origin()).unwrap()
 }
 
-pub(super) fn to_lu_and_group() -> Addressing {
+pub(crate) fn to_lu_and_group() -> Addressing {
     Addressing { groups: BTreeSet::from([GROUP]), to: BTreeSet::from([LU]), ..Addressing::default() }
 }
 
-pub(super) fn hub(plan: &ReleasePlan, hub: HubId) -> &HubPlan {
+pub(crate) fn hub(plan: &ReleasePlan, hub: HubId) -> &HubPlan {
     plan.hubs.iter().find(|plan| plan.hub == hub).unwrap()
 }
 
-pub(super) fn held(plan: &ReleasePlan, id: HubId) -> Vec<(u32, String)> {
+pub(crate) fn held(plan: &ReleasePlan, id: HubId) -> Vec<(u32, String)> {
     hub(plan, id).held.iter().map(|held| (held.unit, held.rules[0].id.clone())).collect()
 }
 

@@ -66,7 +66,7 @@ fn compile_second_person(limit: &Limit) -> String {
 }
 
 fn compile_selection(limit: &Limit) -> String {
-    let mut conditions = vec!["!(resource has origin)".to_owned()];
+    let mut conditions = vec!["!(resource has origin || resource has notice)".to_owned()];
     if let Some(least) = limit.at_least {
         let labels = Tlp::ALL.into_iter().filter(|tlp| *tlp >= least).map(PolicyEnum::word);
         conditions.push(format!("{}.contains(resource.tlp)", quote_set(labels)));

@@ -15,6 +15,9 @@ use crate::input::Sector;
 /// The source of what operators publish, and of an own object whose source is not stated.
 pub const OPERATORS: &str = "operators";
 
+/// The source of "superseded" notices. They have no content and only take an object back, so no limit applies to them.
+pub const NOTICES: &str = "notices";
+
 /// Maximum length of a rule's id. It leaves room for the suffix of [`Limit::only_to_rule_id`].
 const ID_BYTES_MAX: usize = 56;
 

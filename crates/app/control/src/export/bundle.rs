@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cresset_api::reading::internal_principal;
 use cresset_api::routes::require_absolute_path;
 use cresset_federation::Partners;
-use cresset_hub::access::{AccessService, CarriedMarkings, DefaultPap, OutputTarget, Reader};
+use cresset_hub::access::{AccessService, CarriedMarkings, DefaultPap, Exit, OutputTarget, Reader};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{LifecycleService, audit_bundle};
@@ -429,7 +429,7 @@ impl TitlesFile {
         selection: TitleSelection,
     ) -> Result<Self, StoreError> {
         let client = Client { cleared: selection == TitleSelection::WithRed, ..Client::new(ClientKind::Person) };
-        let output = OutputTarget::for_third_party(ExportSurface::Misp, CarriedMarkings::Exercise);
+        let output = OutputTarget::for_third_party(Exit::Account, ExportSurface::Misp, CarriedMarkings::Exercise);
         let request = Arc::new(());
         let reader = access.reader(internal_principal("export --titles", client), output, Arc::downgrade(&request));
         let reader = if selection == TitleSelection::WithRed { reader.with_red() } else { reader };

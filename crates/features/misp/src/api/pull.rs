@@ -13,7 +13,7 @@ use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use cresset_gateway::Caller;
-use cresset_hub::access::{CarriedMarkings, OutputTarget, Query};
+use cresset_hub::access::{CarriedMarkings, Exit, OutputTarget, Query};
 use cresset_interop::misp::served::{EventName, Fields, ServedEvent, is_unexported, portable_uuid};
 use cresset_misp_events::{Annotated, Placeholders, ServedSighting, lower_distribution};
 use cresset_policy::ExportSurface;
@@ -36,7 +36,7 @@ pub(super) async fn stream_pulled_event(
     name: EventName,
 ) -> Result<Response> {
     let started = Instant::now();
-    let output = OutputTarget::for_third_party(surface, CarriedMarkings::Exercise);
+    let output = OutputTarget::for_third_party(Exit::MispServers, surface, CarriedMarkings::Exercise);
     let response = stream_response(api, caller, output, move |reader, out| {
         record_pull_and_write_event(reader, surface, name, out)
     });
@@ -109,7 +109,7 @@ fn build_sighting_fields(sightings: &[ServedSighting]) -> Fields {
 pub(super) async fn serve_manifest(State(api): Api, caller: Caller, headers: HeaderMap) -> Result<Response> {
     let tagged = api.events.run_as_caller(
         caller,
-        OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise),
+        OutputTarget::for_third_party(Exit::MispServers, ExportSurface::Feed, CarriedMarkings::Exercise),
         |reader| {
             let reader = &reader.for_pull();
             reader.build_list_with_etag(Some("manifest"), build_etag_matcher(headers), || build_manifest(reader))

@@ -194,7 +194,11 @@ impl MispConnector {
         let formats = self.config.formats.as_slice().into();
         let work = move |reader: &EventReader<'_>| work(&reader.for_server(formats));
         let caller = Caller::new(self.account.clone(), None);
-        let output = OutputTarget::for_third_party(ExportSurface::Misp, access::CarriedMarkings::Exercise);
+        let output = OutputTarget::for_third_party(
+            access::Exit::MispServers,
+            ExportSurface::Misp,
+            access::CarriedMarkings::Exercise,
+        );
         Ok(self.events.run_as_caller(caller, output, work).await.ok_or(ConnectorError::Stopped)??)
     }
 

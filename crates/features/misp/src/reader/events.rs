@@ -6,7 +6,7 @@ use cresset_gateway::accounts::{Account, Accounts};
 use cresset_gateway::config::EventFormat;
 use cresset_gateway::endings::EndingLedger;
 use cresset_gateway::{Caller, GatewayContext, HubInfo};
-use cresset_hub::access::{AccessAction, AccessService, OutputTarget, Reader, SearchTerm};
+use cresset_hub::access::{AccessAction, AccessService, Exit, OutputTarget, Reader, SearchTerm};
 use cresset_hub::benign::BenignValueService;
 use cresset_hub::sightings::SightingService;
 use cresset_hub::tables::{Table, TableRows};
@@ -190,7 +190,7 @@ impl<'a> EventReader<'a> {
 
     /// A copy of this reader for a MISP server, which redistributes what it receives.
     pub(crate) fn for_redistribution(&self) -> Self {
-        Self { objects: self.objects.for_forwarding(), ..self.clone() }
+        Self { objects: self.objects.for_forwarding(Exit::MispServers), ..self.clone() }
     }
 
     /// A copy of this reader for output rows that lack their event's tags; see [`Reader::for_unmarked_output`].

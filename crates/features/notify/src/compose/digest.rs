@@ -3,6 +3,7 @@
 
 use cresset_constituents::{ConcernItem, WarningConcern};
 use cresset_gateway::accounts::Account;
+use cresset_hub::access::Exit;
 use cresset_hub::error::ServiceError;
 use cresset_messages::Locale;
 use cresset_protocol::ids::ObjectUuid;
@@ -117,7 +118,7 @@ fn load_objects_concerning_account(
     account: &Account,
     objects: &[String],
 ) -> Result<Vec<ConcernItem>, ServiceError> {
-    let reader = sources.concerns.account_reader(account);
+    let reader = sources.concerns.account_reader(account).for_forwarding(Exit::Notify);
     let mut items = Vec::new();
     for uuid in objects.iter().filter_map(|uuid| ObjectUuid::parse_hyphenated(uuid).ok()) {
         if let Some(handle) = reader.current_handle(&uuid)? {

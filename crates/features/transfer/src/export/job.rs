@@ -10,7 +10,7 @@ use cresset_gateway::connector::{
     StepTrigger,
 };
 use cresset_gateway::{ConnectorDirection, GatewayContext, TargetStatus};
-use cresset_hub::access::{AccountId, CarriedMarkings, OutputTarget, Principal, ReadLane, TransferBoundary};
+use cresset_hub::access::{AccountId, CarriedMarkings, Exit, OutputTarget, Principal, ReadLane, TransferBoundary};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::proofs::CoveringCheckpoints;
@@ -198,7 +198,7 @@ impl ExportJob {
         let request = Arc::new(());
         let mut checkpoints = CoveringCheckpoints::new(log);
         let now = log.now();
-        let target = OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::All);
+        let target = OutputTarget::for_third_party(Exit::Account, ExportSurface::Feed, CarriedMarkings::All);
         let reader = access
             .reader(permissions.principal, target, Arc::downgrade(&request))
             .into_transfer_reader(permissions.boundary);

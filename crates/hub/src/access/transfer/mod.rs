@@ -12,7 +12,7 @@ use minicbor::{Decode, Encode};
 
 use super::grant::{ReadGrant, Visibility};
 use super::handle::ObjectHandle;
-use super::output::TransferBoundary;
+use super::output::{Exit, TransferBoundary};
 use super::reader::Reader;
 use crate::withdrawal::Class;
 
@@ -51,6 +51,9 @@ impl<'a> Reader<'a> {
     /// Applies the limits of a transfer boundary in addition to policy.
     pub fn into_transfer_reader(mut self, boundary: TransferBoundary) -> TransferReader<'a> {
         self.decider.boundary = Some(boundary);
+        if !boundary.is_air_gap() {
+            self = self.for_forwarding(Exit::Bridges);
+        }
         TransferReader { reader: self, boundary }
     }
 }

@@ -157,8 +157,13 @@ impl<'a> Planner<'a> {
             service.log.urgency.record_urgent_work();
         }
         let lane = if parameters.urgent { Lane::Urgent } else { Lane::Normal };
-        let origin =
-            ReleaseOrigin { source: None, hub: service.me, country: own.country, now: service.log.now(), lane };
+        let origin = ReleaseOrigin {
+            source: parameters.source.clone(),
+            hub: service.me,
+            country: own.country,
+            now: service.log.now(),
+            lane,
+        };
         let recipients = list_possible_recipients(snapshot, &service.me);
         Ok(Self { service, engine, roster: snapshot.roster.digest(), recipients, origin })
     }

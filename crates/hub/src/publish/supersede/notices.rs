@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::{Format, ParsedObject};
+use cresset_policy::sharing::NOTICES;
 use cresset_policy::{Addressing, MarkingClass};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
@@ -309,7 +310,8 @@ fn plan_supersession_notice(
     let seed = AttributeSeed::new(object.native_digest);
 
     let addressing = Addressing { to: hubs.clone(), only: true, ..Addressing::default() };
-    let parameters = PublishParameters { addressing, urgent, ..PublishParameters::default() };
+    let parameters =
+        PublishParameters { addressing, urgent, source: Some(NOTICES.to_owned()), ..PublishParameters::default() };
     let planned =
         plan_already_marked_object(service, ParsedObject { object, warnings: Vec::new() }, &parameters)?.pop();
     Ok(PlannedPublish { seed: Some(seed), derivation: Derivation::None, ..planned.ok_or(PublishError::NotListed)? })

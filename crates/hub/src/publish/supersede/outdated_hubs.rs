@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cresset_interop::FormatCategory;
-use cresset_policy::{DecisionInput, Engine, HubPrincipal, MarkingClass, ReleaseAudit};
+use cresset_policy::{Engine, HubPrincipal, MarkingClass, ReleaseAudit};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::object::marking::Tlp;
@@ -160,9 +160,7 @@ pub(in crate::publish) fn find_permitted_classes<'t>(
     table: &'t ReleaseAudit,
     hub: &HubPrincipal,
 ) -> Vec<&'t MarkingClass> {
-    let is_permitted = |class: &MarkingClass| {
-        engine.decide(&DecisionInput::release(class.clone(), hub.clone(), table.situation.clone())).is_permit()
-    };
+    let is_permitted = |class: &MarkingClass| engine.decide(&table.input_for(class.clone(), hub.clone())).is_permit();
 
     let container = table.container_class().and_then(|class| table.classes.get(class as usize));
     if !container.is_some_and(is_permitted) {

@@ -1,6 +1,6 @@
 //! Reads are answered from the catalog: what they cost, and that hidden and withdrawn events leave no trace.
 
-use cresset_hub::access::{CarriedMarkings, OutputTarget, Query, SearchTerm};
+use cresset_hub::access::{CarriedMarkings, Exit, OutputTarget, Query, SearchTerm};
 use cresset_hub::catalog::CatalogCounters;
 use cresset_hub::startup::fixture::settled_counters;
 use cresset_interop::observable::SearchValue;
@@ -139,7 +139,7 @@ async fn the_reader_lists_and_reports_changes_by_what_is_visible() {
     assert_eq!(Vec::from_iter(changed.iter().map(|uuid| uuid.hyphenated())), [event_uuid(0)]);
     let other = access.reader(
         principal,
-        OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise),
+        OutputTarget::for_third_party(Exit::MispServers, ExportSurface::Feed, CarriedMarkings::Exercise),
         Arc::downgrade(&request),
     );
     assert!(other.find_changes_since(Some(&checkpoint)).unwrap().1.is_none());

@@ -37,7 +37,7 @@ pub enum PolicyCommand {
 
 #[derive(Debug, Args)]
 pub struct PolicyCheckArguments {
-    /// A directory with *.cedar files, or one such file.
+    /// A directory with sharing.toml or *.cedar files, or one such file.
     pub(crate) policies: PathBuf,
     /// The layer that the policies belong to.
     #[arg(long, value_enum, default_value = "national")]
@@ -66,7 +66,7 @@ impl From<LayerArgument> for Layer {
 
 #[derive(Debug, Args)]
 pub struct AdoptArguments {
-    /// A directory with *.cedar files, or one such file.
+    /// A directory with sharing.toml or *.cedar files, or one such file.
     pub(crate) policies: PathBuf,
     /// Display name of the policy bundle.
     #[arg(long, default_value = "national")]

@@ -136,7 +136,9 @@ fn render_failed_case(case: &PolicyCaseResult) -> String {
 const SHARED: [&str; 4] = ["question", "resource", "principal", "context"];
 
 fn read_case_directory(directory: &Path) -> Result<Vec<(PathBuf, Vec<PolicyTestCase>)>, CaseFileError> {
-    source::files(directory, "toml")?.into_iter().map(|path| read_case_file(&path).map(|cases| (path, cases))).collect()
+    let mut files = source::files(directory, "toml")?;
+    files.retain(|path| !path.ends_with(source::SHARING_FILE));
+    files.into_iter().map(|path| read_case_file(&path).map(|cases| (path, cases))).collect()
 }
 
 fn read_case_file(path: &Path) -> Result<Vec<PolicyTestCase>, CaseFileError> {

@@ -4,7 +4,7 @@
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName};
 use axum::http::{HeaderMap, HeaderValue};
 use cresset_gateway::RESULT_COUNT;
-use cresset_hub::access::{CarriedMarkings, OutputTarget};
+use cresset_hub::access::{CarriedMarkings, Exit, OutputTarget};
 use cresset_hub::detection::{DecayModel, DetectionDecision, RECOMMENDED_MIN_SCORE, SCORE_MAX};
 use cresset_interop::misp::served::{Fields, is_local, is_true, number_of_name};
 use cresset_interop::misp::suricata::RULES_HEADING;
@@ -138,7 +138,9 @@ impl SearchOutputOptions {
                 OutputTarget::for_machine(ExportSurface::IdsRules, CarriedMarkings::None)
             }
             // A hash hides no value that can be guessed, and the other server shows it to all its users.
-            ReturnFormat::Cache => OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::None),
+            ReturnFormat::Cache => {
+                OutputTarget::for_third_party(Exit::MispServers, ExportSurface::Feed, CarriedMarkings::None)
+            }
             // A STIX bundle goes to the same tools as TAXII output, so the same policy applies.
             ReturnFormat::Stix => OutputTarget::for_machine(ExportSurface::Taxii, CarriedMarkings::Exercise),
         }

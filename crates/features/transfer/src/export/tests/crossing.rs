@@ -1,6 +1,6 @@
 //! Tests of which data is transferred and which is withheld.
 
-use cresset_hub::access::{CarriedMarkings, DefaultPap, OutputTarget};
+use cresset_hub::access::{CarriedMarkings, DefaultPap, Exit, OutputTarget};
 use cresset_hub::imports::{ImportOutcome, ImportSource};
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::startup::HubServices;
@@ -85,7 +85,7 @@ async fn a_bridge_keeps_back_each_class_that_never_crosses() {
     let principal = context.accounts.snapshot().all().next().unwrap().principal();
     let reader = context.access.reader(
         principal,
-        OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::All),
+        OutputTarget::for_third_party(Exit::Account, ExportSurface::Feed, CarriedMarkings::All),
         Arc::downgrade(&request),
     );
     assert!((2..=6).all(|number| reader.get(&uuid(number)).unwrap().is_some()));

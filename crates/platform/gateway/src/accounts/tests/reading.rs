@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cresset_hub::access::{CarriedMarkings, Memo, OutputTarget, Reader, SearchTerm};
+use cresset_hub::access::{CarriedMarkings, Exit, Memo, OutputTarget, Reader, SearchTerm};
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::national;
 use cresset_hub::publish::request::PublishQuery;
@@ -166,7 +166,7 @@ async fn an_assistant_stays_below_amber_strict_and_policy_can_exclude_it() {
         assistant.with_current_policy(),
         assistant.unredacted_if_author(true),
         assistant.ignoring_pap(),
-        assistant.for_forwarding(),
+        assistant.for_forwarding(Exit::Account),
     ] {
         assert_eq!(addresses(&variant), [ATTACKER]);
     }
@@ -266,15 +266,22 @@ async fn the_output_decides_on_embargoes_and_exercises() {
     for (output, expected) in [
         (OutputTarget::INTERACTIVE, &[ATTACKER, GRID, BANK][..]),
         (OutputTarget::for_machine(ExportSurface::Feed, CarriedMarkings::None), &[ATTACKER, GRID]),
-        (OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::None), &[ATTACKER]),
-        (OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::Exercise), &[ATTACKER, BANK]),
-        (OutputTarget::for_third_party(ExportSurface::Feed, CarriedMarkings::All), &[ATTACKER, GRID, BANK]),
+        (OutputTarget::for_third_party(Exit::Account, ExportSurface::Feed, CarriedMarkings::None), &[ATTACKER]),
+        (
+            OutputTarget::for_third_party(Exit::Account, ExportSurface::Feed, CarriedMarkings::Exercise),
+            &[ATTACKER, BANK],
+        ),
+        (
+            OutputTarget::for_third_party(Exit::Account, ExportSurface::Feed, CarriedMarkings::All),
+            &[ATTACKER, GRID, BANK],
+        ),
         (OutputTarget::ASSISTANT, &[ATTACKER, BANK]),
     ] {
         assert_eq!(addresses(&reader(output)), expected, "{output:?}");
     }
 
-    let outside = reader(OutputTarget::INTERACTIVE).for_forwarding().for_unmarked_output().with_current_policy();
+    let outside =
+        reader(OutputTarget::INTERACTIVE).for_forwarding(Exit::Account).for_unmarked_output().with_current_policy();
     let checkpoint = outside.take_checkpoint().unwrap();
     assert_eq!(addresses(&outside), [ATTACKER]);
     hub.hub.pass(3_600);
