@@ -151,8 +151,8 @@ export async function hiddenObjectsChangeNoPage({ browser, at, ee, ids }) {
   await counted(page);
   // These two show the logs and their lag, which every member knows and which hold no content.
   const paths = Object.values(await allPages(page, ids)).filter((path) => !["/log", "/consortium"].includes(path));
-  // All of the markup, but for what the clock and the machine's disk change.
-  const volatile = /<time.*?<\/time>|(in )?\b[\d.]+ (s|min|h|[MGT]iB)\b( ago)?|just now|[\dT:-]+Z(?=, agrees with)/g;
+  // All of the markup, but for the forms' tokens and what the clock and the machine's disk change.
+  const volatile = /name="once" value="\w+"|<time.*?<\/time>|(in )?\b[\d.]+ (s|min|h|[MGT]iB)\b( ago)?|just now|[\dT:-]+Z(?=, agrees with)/g;
   const markup = (path) => page.evaluate(async (path) => (await fetch(path)).text(), path).then((html) => html.replace(volatile, ""));
   // A page that is shown for the first time takes its news out of the inbox.
   for (const path of paths) await markup(path);

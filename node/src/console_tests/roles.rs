@@ -19,13 +19,13 @@ async fn an_operator_grants_and_revokes_the_alert_role() {
     let sensor = bench.account(AccountKind::Organisation, &[Publishes]).id;
     let id = sensor.to_string();
     let path = &format!("/accounts/{id}");
-    let saved = format!("/accounts/{id}?saved=yes");
+    let saved = format!("/accounts/{id}?notice=");
     let has_role = || bench.context.accounts.snapshot().get(&sensor).unwrap().handles_alerts();
     let [grant, revoke] = ["grant", "revoke"].map(|action| [("action", action)]);
     assert_eq!((analyst.post(path, &grant).await.status, has_role()), (StatusCode::FORBIDDEN, false));
     assert!(operator.get(path).await.text().contains("Grant alert role"));
-    assert_eq!((operator.submit(path, &grant).await.as_str(), has_role()), (saved.as_str(), true));
-    assert_eq!((operator.submit(path, &revoke).await.as_str(), has_role()), (saved.as_str(), false));
+    assert_eq!((operator.submit(path, &grant).await.starts_with(&saved), has_role()), (true, true));
+    assert_eq!((operator.submit(path, &revoke).await.starts_with(&saved), has_role()), (true, false));
 
     operator.submit(&format!("/accounts/{}", operator.account), &revoke).await;
     assert_eq!((operator.post(path, &grant).await.status, has_role()), (StatusCode::FORBIDDEN, false));

@@ -18,6 +18,8 @@ mod cases;
 mod config;
 #[cfg(test)]
 mod fixture;
+#[cfg(test)]
+mod form_tests;
 
 mod inbox;
 mod navigation;

@@ -1,6 +1,7 @@
 //! A channel's data sources, and the principal with which it reads them.
 
 use std::collections::BTreeSet;
+use std::net::Ipv6Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -136,6 +137,23 @@ fn parse_search_terms(text: &str) -> Vec<SearchTerm> {
         None => Topic::parse(text).map(SearchTerm::Topic),
     };
     std::iter::once(SearchTerm::Value(SearchValue::read(text))).chain(named).collect()
+}
+
+/// Says why a watched value is a mistyped address, network or topic, which would never match. Any other text is a value.
+pub(crate) fn find_mistake_in_watched_value(text: &str) -> Option<String> {
+    let kind = SearchValue::read(text).kind();
+    let (host, length) = text.split_once('/').unwrap_or((text, "0"));
+    let is_dotted = host.split('.').count() == 4 && host.bytes().all(|byte| byte == b'.' || byte.is_ascii_digit());
+    let looks_like_network = (is_dotted || host.parse::<Ipv6Addr>().is_ok()) && length.parse::<u16>().is_ok();
+    if looks_like_network && kind != "network" && !kind.ends_with(" address") {
+        return Some(format!("`{text}` is no valid address or network."));
+    }
+
+    let (prefix, name) = text.split_once(':')?;
+    let is_word = prefix.bytes().all(|byte| byte.is_ascii_lowercase());
+    let looks_like_topic = is_word && !name.contains(['/', '\\', ':']) && matches!(kind, "text" | "file name");
+    let is_known = !name.is_empty() && parse_search_terms(text).len() > 1;
+    (looks_like_topic && !is_known).then(|| format!("`{text}` names no tag or topic. Write it like `actor:Sandworm`."))
 }
 
 /// A state that is reported once, and again only after it has ended and returned.

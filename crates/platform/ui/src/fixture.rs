@@ -30,6 +30,11 @@ pub fn account(hub: &TestGateway, kind: AccountKind, rights: &[TestPermission]) 
     hub.context.accounts.snapshot().all().map(|account| account.id).find(|id| before.get(id).is_none()).unwrap()
 }
 
+/// The last segment of the path that a response redirects to.
+pub fn read_redirected_id(response: &TestResponse) -> String {
+    response.header("location").split('?').next().unwrap().rsplit('/').next().unwrap().to_owned()
+}
+
 impl Browser {
     /// Not signed in.
     pub fn new(router: Router) -> Self {
@@ -60,6 +65,18 @@ impl Browser {
     pub async fn post(&self, target: &str, fields: &[(&str, &str)]) -> TestResponse {
         let body = Serializer::new(String::new()).extend_pairs(fields).append_pair("token", &self.token).finish();
         self.send(Request::post(target).header(header::ORIGIN, "https://hub.example").body(body.into()).unwrap()).await
+    }
+
+    /// Submits the first form of `page` that goes to `target`, with its token for one use and its version.
+    pub async fn press(&self, page: &str, target: &str, fields: &[(&str, &str)]) -> TestResponse {
+        let (_, form) = page.split_once(&format!(r#"method="post" action="{target}""#)).unwrap();
+        let form = form.split("</form>").next().unwrap();
+        let hidden = Vec::from_iter(["once", "opened"].into_iter().filter_map(|name| {
+            let (_, rest) = form.split_once(&format!(r#"name="{name}" value=""#))?;
+            Some((name, rest.split('"').next()?.replace("&#38;", "&")))
+        }));
+        let hidden = hidden.iter().map(|(name, value)| (*name, value.as_str()));
+        self.post(target, &Vec::from_iter(hidden.chain(fields.iter().copied()))).await
     }
 
     /// Sends any request, and reads the response.

@@ -24,6 +24,6 @@ pub use components::{
 pub use frame::{
     CSV, ConsoleSite, DraftStore, Form, FormFields, Layout, NavLink, Notice, Page, PageError, PageResult, Pivot,
     PivotLinkCodec, Role, SecretPurpose, SessionSecret, Sessions, SignIn, Upload, ViewRequest, Viewer,
-    build_download_response, build_session_protected_router, parse_local_path, parse_object_id, redirect_to, render,
-    render_with_status,
+    build_download_response, build_session_protected_router, keep_for_repeats, parse_local_path, parse_object_id,
+    redirect_to, render, render_with_status,
 };

@@ -75,7 +75,6 @@ fn parse_add_request(
     let name = form.require_text("name");
     let organisation = form.require_text("organisation");
 
-    // This check also catches a form that is submitted twice.
     let accounts = viewer.context().accounts.snapshot();
     if accounts.all().any(|account| account.name == name && account.organisation.name == organisation) {
         form.add_error("name", "the organisation has an account of this name already");

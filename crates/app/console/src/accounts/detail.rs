@@ -16,8 +16,8 @@ use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
-use cresset_ui::text::humanise_sector_name;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render, render_with_status};
+use cresset_ui::text::{format_rfc3339, humanise_sector_name};
+use cresset_ui::{Form, FormFields, Notice, Page, PageError, PageResult, Viewer, render, render_with_status};
 
 use super::forms::{
     self, AccountRow, KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, list_language_options,
@@ -37,7 +37,6 @@ struct DetailPage {
     /// The user number that identifies a person in recorded operator actions.
     user: Option<u32>,
     form: FormFields,
-    is_saved: bool,
     /// Why the viewer cannot manage this account.
     obstacle: Option<&'static str>,
     may_give_key: bool,
@@ -55,7 +54,7 @@ pub(super) async fn show_account(viewer: Viewer, Path(id): Path<String>, query: 
     // The check opens advisories, so it runs only on request.
     let checked = if query.has("products", "yes") { account.assets.as_deref() } else { None };
     let previews = forms::preview_product_advisory_matches(&viewer, AssetLists::from_assets(checked).products).await?;
-    render_account(&viewer, account, FormFields::default(), query.has("saved", "yes"), previews)
+    render_account(&viewer, account, FormFields::default(), previews)
 }
 
 fn find_account_as_operator(viewer: &Viewer, id: &str) -> Result<Arc<Account>, PageError> {
@@ -76,18 +75,21 @@ pub(super) async fn handle_account_action(
     let action = form.text("action").to_owned();
     authorise_action(&viewer.account, &target, &action)?;
 
-    if let Some(changed) = apply_account_action(&viewer, &target, &action, &mut form).await?
+    form.refuse_if_stale(&build_stored_form(&target), list_fields_of_action(&action));
+    if form.is_valid()
+        && let Some(changed) = apply_account_action(&viewer, &target, &action, &mut form).await?
         && changed.key.is_some()
     {
         return render_new_api_key(&viewer, changed, false);
     }
     if !form.is_valid() {
-        return render_account(&viewer, target, form, false, Vec::new());
+        return render_account(&viewer, target, form, Vec::new());
     }
 
     // After a change of assets, the page also shows which advisories the products match.
-    let preview_query = if action == "assets" { "&products=yes" } else { "" };
-    redirect_to(&format!("/accounts/{}?saved=yes{preview_query}", target.id))
+    let preview_query = if action == "assets" { "?products=yes" } else { "" };
+    let notice = Notice::done("The change is saved and takes effect immediately");
+    viewer.redirect_with_notice(&format!("/accounts/{}{preview_query}", target.id), &notice)
 }
 
 /// Applies an authorised action. Returns the response of the account service, for actions that have one.
@@ -222,40 +224,60 @@ async fn update_and_record_account(
     Ok(())
 }
 
-/// Appends the stored values to the submitted ones. A field shows its first value, so a rejected form keeps the user's input.
-fn append_stored_values(submitted: FormFields, account: &Account) -> FormFields {
-    let AssetLists { networks, domains, products } = AssetLists::from_assets(account.assets.as_deref());
-    let mut form = submitted.with_value("networks", networks.join("\n")).with_value("domains", domains.join("\n"));
-    form = form.with_value("products", products.join("\n")).with_value("days", KEY_DAYS_DEFAULT.to_string());
-    form = form.with_value("email", account.email.clone().unwrap_or_default());
-    form = form.with_value("sector", account.organisation.sector.map_or("", |sector| sector.name()));
-    if !form.has("action", "locale") {
-        form = form.with_value("language", account.language.clone().unwrap_or_default());
-        form = form.with_value("time_zone", account.time_zone.clone().unwrap_or_default());
+/// The fields of the form that has this button.
+fn list_fields_of_action(action: &str) -> &'static [&'static str] {
+    match action {
+        "assets" => &["networks", "domains", "products"],
+        "rights" => &["rights", "groups"],
+        "sector" => &["sector"],
+        "email" => &["email"],
+        "locale" => &["language", "time_zone"],
+        "key" => &["key", "days", "read_only", "at_once"],
+        _ => &[],
     }
+}
 
+fn build_stored_form(account: &Account) -> FormFields {
+    let AssetLists { networks, domains, products } = AssetLists::from_assets(account.assets.as_deref());
     let mut copy = account.clone();
-    for (right, is_held) in rights::permission_flags_mut(&mut copy) {
-        if *is_held {
-            form = form.with_value("rights", right);
-        }
-    }
+    let held = rights::permission_flags_mut(&mut copy).into_iter().filter(|(_, is_held)| **is_held);
 
     // Preselect read-only, so that a new key does not accidentally get more permissions than the old one.
-    if !form.has("action", "key") && account.keys.last().is_some_and(|key| key.scope == KeyScope::Read) {
-        form = form.with_value("read_only", "yes");
+    let is_read_only = account.keys.last().is_some_and(|key| key.scope == KeyScope::Read);
+    FormFields::default()
+        .with_value("networks", networks.join("\n"))
+        .with_value("domains", domains.join("\n"))
+        .with_value("products", products.join("\n"))
+        .with_values("rights", held.map(|(right, _)| right))
+        .with_values("groups", &account.groups)
+        .with_values("sector", account.organisation.sector.map(|sector| sector.name()))
+        .with_values("email", &account.email)
+        .with_values("language", &account.language)
+        .with_values("time_zone", &account.time_zone)
+        .with_values("key", account.keys.last().map(|key| format!("made {}", format_rfc3339(key.created.0))))
+        .with_value("days", KEY_DAYS_DEFAULT.to_string())
+        .with_values("read_only", is_read_only.then_some("yes"))
+        .with_version()
+}
+
+/// The refused form keeps its input, and the page's other forms show what is stored.
+fn merge_with_stored_form(submitted: FormFields, account: &Account) -> FormFields {
+    let mut form = build_stored_form(account);
+    for name in list_fields_of_action(submitted.text("action")) {
+        form.copy_field(&submitted, name);
     }
-    account.groups.iter().fold(form, |form, group| form.with_value("groups", group.to_string()))
+    for (name, reason) in submitted.errors() {
+        form.add_error(name, reason);
+    }
+    form
 }
 
 /// Renders the page on which an operator edits one account, with only the controls that this operator may use.
-/// `submitted` is the input of a rejected form, shown again so that it can be corrected. `is_saved` confirms a
-/// successful change.
+/// `submitted` is the input of a rejected form, shown again so that it can be corrected.
 fn render_account(
     viewer: &Viewer,
     account: Arc<Account>,
     submitted: FormFields,
-    is_saved: bool,
     previews: Vec<ProductPreview>,
 ) -> PageResult {
     let page = viewer.new_page(navigation::ACCOUNTS, &account.name);
@@ -268,7 +290,7 @@ fn render_account(
 
         // A person's actions are recorded under this number.
         user: if is_person { Some(derive_user_number(&account.id)) } else { None },
-        form: append_stored_values(submitted, &account),
+        form: merge_with_stored_form(submitted, &account),
 
         // Why this operator may not edit the account, if so, and what they may do with it.
         obstacle: rights::explain_why_account_is_unmanageable(operator, &account),
@@ -281,7 +303,6 @@ fn render_account(
         groups: if account.is_constituent() { list_group_options(viewer) } else { Vec::new() },
         languages: list_language_options(viewer),
         sectors: list_sector_options(),
-        is_saved,
         previews,
         account,
         page,

@@ -9,7 +9,7 @@ use cresset_interop::observable::Mailbox;
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_ui::{FormFields, Page, PageError, PageResult, StatusTone, Viewer, render, text};
+use cresset_ui::{FormFields, Page, PageError, PageResult, StatusTone, Viewer, keep_for_repeats, render, text};
 
 use crate::navigation;
 
@@ -143,7 +143,7 @@ pub(super) fn list_language_options(viewer: &Viewer) -> Vec<(String, String)> {
 pub(super) fn render_new_api_key(viewer: &Viewer, changed: AccountList, is_person: bool) -> PageResult {
     let (account, key) = changed.accounts.into_iter().next().zip(changed.key).ok_or_else(PageError::not_found)?;
     let page = viewer.new_page(navigation::ACCOUNTS, format!("API key of {}", account.name));
-    render(&KeyPage { page, id: account.id, key, is_person })
+    render(&KeyPage { page, id: account.id, key, is_person }).map(keep_for_repeats)
 }
 
 /// The sectors of NIS2, after an empty choice.

@@ -9,9 +9,10 @@ use axum::extract::State;
 use cresset_constituents::ProductPreview;
 use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, ImportOptions, ImportReport};
 use cresset_hub::access::AccountId;
+use cresset_ui::text::format_number;
 use cresset_ui::{
-    CSV, Form, FormFields, Page, PageError, PageResult, Upload, Viewer, build_download_response, redirect_to, render,
-    render_with_status,
+    CSV, Form, FormFields, Notice, Page, PageError, PageResult, Upload, Viewer, build_download_response,
+    keep_for_repeats, render, render_with_status,
 };
 use parking_lot::Mutex;
 use uuid::Uuid;
@@ -37,8 +38,6 @@ pub(super) struct PendingImports {
 struct ImportPage {
     page: Page,
     form: FormFields,
-    /// How many accounts the previous import created and updated.
-    done: Option<(u64, u64)>,
     keys: Option<String>,
 }
 
@@ -51,15 +50,10 @@ struct DryRunPage {
     ticket: String,
 }
 
-pub(super) async fn show_form(
-    State(pending): State<Arc<PendingImports>>,
-    viewer: Viewer,
-    query: FormFields,
-) -> PageResult {
+pub(super) async fn show_form(State(pending): State<Arc<PendingImports>>, viewer: Viewer) -> PageResult {
     viewer.require_operator()?;
-    let count = |name: &str| query.text(name).parse::<u64>().ok();
     let form = FormFields::default().with_value("days", KEY_DAYS_DEFAULT.to_string());
-    render_form(&pending, &viewer, form, count("created").zip(count("updated")))
+    render_form(&pending, &viewer, form)
 }
 
 pub(super) async fn handle_import_form(
@@ -76,7 +70,7 @@ pub(super) async fn handle_import_form(
                 PageError::bad_request("The keys were already downloaded, or the download expired after an hour.")
                     .with_hint("Import the file again, with new keys for the accounts that exist.")
             })?;
-            Ok(build_download_response("account-keys.csv", CSV, keys.as_str().to_owned()))
+            Ok(keep_for_repeats(build_download_response("account-keys.csv", CSV, keys.as_str().to_owned())))
         }
         _ => stage_and_preview_import(&pending, &viewer, fields, files).await,
     }
@@ -111,7 +105,7 @@ async fn stage_and_preview_import(
         Ok((report, file, options))
     };
     let Some((mut report, file, options)) = apply_change_collecting_form_errors(viewer, &mut form, check).await? else {
-        return render_form(pending, viewer, form, None);
+        return render_form(pending, viewer, form);
     };
 
     // A file may hold many accounts, so the page lists only the first ones.
@@ -138,7 +132,7 @@ async fn run_confirmed_import(pending: &Arc<PendingImports>, viewer: &Viewer, mu
     // An operator has one slot for keys, so a second import would overwrite keys that cannot be shown again.
     if pending.keys.ticket(&operator.id).is_some() {
         form.add_error("", "Download the keys of your last import first.");
-        return render_form(pending, viewer, form, None);
+        return render_form(pending, viewer, form);
     }
 
     // The form's ticket names the file that the dry run checked. Taking it prevents a second import.
@@ -155,12 +149,12 @@ async fn run_confirmed_import(pending: &Arc<PendingImports>, viewer: &Viewer, mu
         if report.keys > 0 {
             shared.keys.store_and_issue_ticket(operator.id, Zeroizing::new(report.take_new_keys_as_csv()));
         }
-        Ok(format!("/accounts/import?created={}&updated={}", report.created, report.updated))
+        Ok(format!("Imported: {} new, {} updated", format_number(report.created), format_number(report.updated)))
     };
 
     match apply_change_collecting_form_errors(viewer, &mut form, apply).await? {
-        Some(result_path) => redirect_to(&result_path),
-        None => render_form(pending, viewer, form, None),
+        Some(outcome) => viewer.redirect_with_notice("/accounts/import", &Notice::done(outcome)),
+        None => render_form(pending, viewer, form),
     }
 }
 
@@ -187,10 +181,10 @@ fn dry_run_and_authorise_import(
     Ok(report)
 }
 
-fn render_form(pending: &PendingImports, viewer: &Viewer, form: FormFields, done: Option<(u64, u64)>) -> PageResult {
+fn render_form(pending: &PendingImports, viewer: &Viewer, form: FormFields) -> PageResult {
     let page = viewer.new_page(navigation::ACCOUNTS, "Import constituents");
     let keys = pending.keys.ticket(&viewer.account.id);
-    render_with_status(form.status(), &ImportPage { page, form, done, keys })
+    render_with_status(form.status(), &ImportPage { page, form, keys })
 }
 
 const ENTRY_LIFETIME: Duration = Duration::from_secs(3_600);

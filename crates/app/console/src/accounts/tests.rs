@@ -167,11 +167,14 @@ async fn an_import_has_a_dry_run_and_gives_its_keys_once() {
     assert!(dry_run.text().contains("Plant 59") && named(&hub, "Plant 00").is_none());
     let ticket = |reply: &TestResponse| between(reply, r#"name="ticket" value=""#, '"');
     let done = operator.post("/accounts/import", &[("action", "import"), ("ticket", &ticket(&dry_run))]).await;
-    assert_eq!(done.header("location"), "/accounts/import?created=60&updated=0");
+    let done = operator.get(done.header("location")).await;
+    assert!(done.text().contains("Imported: 60 new, 0 updated"));
 
-    let ticket = ticket(&operator.get(done.header("location")).await);
+    let ticket = ticket(&done);
     let download = [("action", "keys"), ("ticket", ticket.as_str())];
-    assert_eq!(operator.post("/accounts/import", &download).await.text().lines().count(), 61);
+    for _double_click in 0..2 {
+        assert_eq!(operator.press(&done.text(), "/accounts/import", &download).await.text().lines().count(), 61);
+    }
     assert_eq!(operator.post("/accounts/import", &download).await.status, StatusCode::BAD_REQUEST);
 
     let second = operator.post("/accounts", &[("filter", "constituent"), ("offset", "50")]).await.text();

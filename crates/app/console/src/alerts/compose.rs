@@ -15,6 +15,9 @@ use super::forms::{
 };
 use crate::navigation;
 
+/// What an update may overwrite. A TLP:RED alert's form has only the version.
+const UPDATED_FIELDS: [&str; 6] = ["version", "title", "description", "severity", "countries", "sectors"];
+
 #[derive(Template)]
 #[template(path = "alerts/new.html")]
 struct NewAlertPage {
@@ -34,11 +37,7 @@ struct UpdatePage {
 
 pub(super) async fn show_new_alert_form(viewer: Viewer, query: FormFields) -> PageResult {
     viewer.require_operator()?;
-    // Putting the alert's id in the form makes submission idempotent, so a double click sends one alert.
-    let form = FormFields::default()
-        .with_value("id", uuid::Uuid::new_v4().to_string())
-        .with_value("related", query.text("related"));
-    render_new_alert_form(&viewer, form)
+    render_new_alert_form(&viewer, FormFields::default().with_value("related", query.text("related")))
 }
 
 /// Sends the alert that an operator has written. If it is refused, shows the form again with the reasons.
@@ -60,7 +59,6 @@ pub(super) async fn send_alert(State(alerts): Alerts, viewer: Viewer, Form { mut
 fn read_alert_form(fields: &FormFields) -> AlertForm {
     let text = |name| fields.text(name).to_owned();
     AlertForm {
-        id: text("id"),
         title: text("title"),
         description: fields.text_area("description"),
         severity: text("severity"),
@@ -74,7 +72,7 @@ fn read_alert_form(fields: &FormFields) -> AlertForm {
         exercise: fields.has("exercise", "yes"),
         to: fields.get_all("to"),
         groups: fields.get_all("groups"),
-        sensor: None,
+        ..AlertForm::default()
     }
 }
 
@@ -97,8 +95,12 @@ pub(super) async fn update_alert(
 ) -> PageResult {
     let mut fields = form.fields;
     let entry = load_own_alert(&alerts, &viewer, &id).await?;
-    let author = AlertAuthor::from_console_account(&viewer.account);
+    fields.refuse_if_stale(&prefill_update_form(&entry), &UPDATED_FIELDS);
+    if !fields.is_valid() {
+        return render_update_form(&viewer, entry, fields);
+    }
 
+    let author = AlertAuthor::from_console_account(&viewer.account);
     match alerts.send_update(&author, parse_object_id(&id)?, read_update_form(&fields)).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent, entry.path()),
         Err(error) => add_form_error(&mut fields, error).and_then(|()| render_update_form(&viewer, entry, fields)),
@@ -127,11 +129,18 @@ pub(super) async fn send_all_clear(
     Path(id): Path<String>,
     form: Form,
 ) -> PageResult {
-    let fields = form.fields;
     let entry = load_own_alert(&alerts, &viewer, &id).await?;
+    let stored = prefill_update_form(&entry);
+    let mut fields = stored.clone().with_value("reason", form.fields.raw("reason"));
+    fields.copy_field(&form.fields, "version");
+    fields.copy_field(&form.fields, "opened");
+    fields.refuse_if_stale(&stored, &["version"]);
+    if !fields.is_valid() {
+        return render_update_form(&viewer, entry, fields);
+    }
+
     let author = AlertAuthor::from_console_account(&viewer.account);
     let reason = fields.text_area("reason");
-
     match alerts.send_all_clear(&author, parse_object_id(&id)?, reason).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent, entry.path()),
         Err(mut error) => {
@@ -141,9 +150,8 @@ pub(super) async fn send_all_clear(
                     fault.field = "reason".into();
                 }
             }
-            let mut form = prefill_update_form(&entry).with_value("reason", fields.raw("reason"));
-            add_form_error(&mut form, error)?;
-            render_update_form(&viewer, entry, form)
+            add_form_error(&mut fields, error)?;
+            render_update_form(&viewer, entry, fields)
         }
     }
 }
@@ -159,13 +167,14 @@ async fn load_own_alert(alerts: &Arc<AlertService>, viewer: &Viewer, id: &str) -
 
 /// Prefills the update form. For TLP:RED the fields stay empty, and an empty field keeps its current value.
 fn prefill_update_form(entry: &AlertEntry) -> FormFields {
-    let Some(alert) = &entry.alert else { return FormFields::default() };
-    let form = FormFields::default()
-        .with_value("title", &alert.title)
+    let form = FormFields::default().with_value("version", entry.version.to_string());
+    let Some(alert) = &entry.alert else { return form.with_version() };
+    form.with_value("title", &alert.title)
         .with_value("description", &alert.description)
         .with_value("severity", alert.severity.name())
-        .with_value("countries", alert.countries.join(", "));
-    alert.sectors.iter().fold(form, |form, sector| form.with_value("sectors", sector))
+        .with_value("countries", alert.countries.join(", "))
+        .with_values("sectors", &alert.sectors)
+        .with_version()
 }
 
 fn render_new_alert_form(viewer: &Viewer, form: FormFields) -> PageResult {

@@ -20,7 +20,7 @@ use cresset_ui::{
 
 use super::forms::{Alerts, to_page_error};
 use super::present::{self, AttachmentsExtension};
-use crate::inbox::{HandoverCard, Queue};
+use crate::inbox::{HandoverCard, Queue, leave_typed_note};
 use crate::navigation;
 
 const ATTACHED_MAX: usize = 10;
@@ -96,12 +96,14 @@ pub(super) async fn acknowledge_alert(
     Form { fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
+    let item = alert_work_id(&parse_object_id(&id)?.hyphenated());
+    leave_typed_note(&queue, &viewer, &item, &fields).await??;
+
     let entry = alerts
         .acknowledge(&AlertAuthor::from_console_account(&viewer.account), parse_object_id(&id)?)
         .await
         .map_err(to_page_error)?;
 
-    let item = alert_work_id(&entry.id);
     let account = viewer.account.clone();
     let taking = viewer.run_blocking_for_page(move || {
         Ok(queue.read_as(account.principal(), |reader| match queue.find(reader, &item)? {

@@ -5,7 +5,7 @@ use axum::http::{Request, StatusCode};
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission};
 use cresset_protocol::ids::UnixSeconds;
-use cresset_ui::fixture::{Browser, account};
+use cresset_ui::fixture::{Browser, account, read_redirected_id};
 use futures::StreamExt;
 
 use crate::fixture;
@@ -31,12 +31,12 @@ async fn a_red_alert_is_opened_on_request_and_absent_for_others() {
     let hub = TestGateway::start().await;
     let cleared = browser(&hub, &[TestPermission::Publishes, TestPermission::Cleared]);
     let other = browser(&hub, &[]);
-    let id = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
-    let form = [("id", id), ("title", "Named victim"), ("severity", "high"), ("label", "red"), ("to", "LU")];
-    for _double_click in 0..2 {
-        let page = cleared.get(cleared.post("/alerts/new", &form).await.header("location")).await.text();
-        assert!(page.contains("Queued for LU, which is not connected"), "{page}");
-    }
+    let form = [("once", "1"), ("title", "Named victim"), ("severity", "high"), ("label", "red"), ("to", "LU")];
+    let (sent, double_click) = tokio::join!(cleared.post("/alerts/new", &form), cleared.post("/alerts/new", &form));
+    assert_eq!(sent.header("location"), double_click.header("location"));
+    let page = cleared.get(sent.header("location")).await.text();
+    assert!(page.contains("Queued for LU, which is not connected"), "{page}");
+    let id = &read_redirected_id(&sent);
     let path = format!("/alerts/{id}");
     assert_eq!(cleared.get("/alerts").await.text().matches(&path).count(), 1);
     for closed in ["/alerts", "/inbox", &path, &format!("{path}/update")] {

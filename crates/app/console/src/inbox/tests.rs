@@ -23,7 +23,7 @@ use cresset_hub::subject::{GatewayData, SubjectValueMatcher};
 use cresset_interop::Formats;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::fixture::{Browser, account};
+use cresset_ui::fixture::{Browser, account, read_redirected_id};
 use futures::StreamExt;
 use serde_json::{Value, json};
 
@@ -136,8 +136,7 @@ async fn a_note_on_a_red_item_opens_on_request_and_is_absent_for_others() {
     let bench = Bench::start().await;
     let (cleared, other) = (bench.person(&[Publishes, Cleared]), bench.person(&[Publishes]));
     let form = [("title", "Named victim"), ("severity", "high"), ("label", "red"), ("to", "LU")];
-    let id = "5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e";
-    cleared.post("/alerts/new", &[&form[..], &[("id", id)]].concat()).await;
+    let id = &read_redirected_id(&cleared.post("/alerts/new", &form).await);
     let item = format!("/inbox/alert-{id}");
     let before = other.get("/inbox").await.text();
     assert!(cleared.post(&item, &[("action", "note"), ("note", "The plant")]).await.status.is_redirection());

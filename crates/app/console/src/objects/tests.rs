@@ -137,10 +137,10 @@ async fn rules_events_and_alerts_read_as_what_they_are() {
     assert_has(&page, &["<h2>Events</h2>", "C2 server", "2026-03-01 10:00:00 UTC", ">qakbot</a>", "AS64500"]);
     assert_has(&page, &["203[.]0[.]113[.]9", "c2[.]bad[.]example", "Which constituents"]);
 
-    let form = [("id", EVENT), ("title", "Wiper"), ("severity", "high"), ("label", "green")];
-    operator.post("/alerts/new", &form).await;
-    assert_eq!(operator.get(&format!("/objects/{EVENT}")).await.header("location"), format!("/alerts/{EVENT}"));
-    assert_has(&operator.get(&format!("/objects/{EVENT}/parts")).await.text(), &["<h1>Wiper</h1>", "All parts"]);
+    let form = [("title", "Wiper"), ("severity", "high"), ("label", "green")];
+    let id = cresset_ui::fixture::read_redirected_id(&operator.post("/alerts/new", &form).await);
+    assert_eq!(operator.get(&format!("/objects/{id}")).await.header("location"), format!("/alerts/{id}"));
+    assert_has(&operator.get(&format!("/objects/{id}/parts")).await.text(), &["<h1>Wiper</h1>", "All parts"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

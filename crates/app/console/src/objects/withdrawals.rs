@@ -20,7 +20,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, format_utc_date_time};
 use cresset_ui::{
-    Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, redirect_to,
+    Form, FormFields, Notice, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, redirect_to,
     render_with_status,
 };
 
@@ -225,7 +225,9 @@ async fn destroy_copy(state: RegisterState, viewer: Viewer, path: Path<String>, 
         let register = state.0.clone();
         match viewer.read(move |reader| Ok(register.destroy_copy(reader, &object, reason))).await? {
             // Redirect to the list: the object's page may be gone, along with the data that decides who may see it.
-            Ok(()) => return redirect_to("/withdrawals?done=destroyed"),
+            Ok(()) => {
+                return viewer.redirect_with_notice("/withdrawals", &Notice::done("This hub's copy is destroyed"));
+            }
             Err(error) => form.add_service_error("", error)?,
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cresset_alerts::cases::restate_case_hubs;
 use cresset_api::caller::Caller;
 use cresset_api::plans::{PlanApprovalService, PlanQuery};
 use cresset_control::review::ReviewAnswerRequest;
@@ -54,12 +55,11 @@ impl ConsoleReleasePlanner {
         options: ReleaseOptions,
     ) -> Result<u64, ServiceError> {
         let replaced = if let DocumentSource::Plan(id) = source { Some(id) } else { None };
-        let mut plan = plan_release(
-            &self.documents,
-            derive_reader_user_number(reader),
-            self.load_plan_input(reader, source)?,
-            options,
-        )?;
+        let mut input = self.load_plan_input(reader, source)?;
+        if input.form.is_some() {
+            restate_case_hubs(&self.context.hub, &mut input.document, &options.to);
+        }
+        let mut plan = plan_release(&self.documents, derive_reader_user_number(reader), input, options)?;
         self.check_replaced_objects_fully_visible(reader, &plan)?;
         if self.documents.summarise_plan(reader, &plan)?.is_none() {
             return Err(ServiceError::usage_error("with these options your account may not see all of the document"));

@@ -10,11 +10,11 @@ use cresset_hub::publish::response::{PublishResponse, PublishedObject};
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, look_up_country_name};
 use cresset_ui::{
-    DraftStore, Form, FormFields, Notice, Page, PageError, PageResult, Pager, Viewer, redirect_to, render_with_status,
+    Form, FormFields, Notice, Page, PageError, PageResult, Pager, Viewer, redirect_to, render_with_status,
 };
 
 use super::options_form::{self, ReleaseFormChoices};
-use super::plan;
+use super::{plan, source_form};
 use crate::alerts::present::find_object_path_and_title;
 use crate::navigation;
 use crate::objects::units::{self, UnitRow};
@@ -128,13 +128,23 @@ impl PendingItemAction {
         Ok(match self {
             Self::Decide(decision, reason) => {
                 queue.apply_decision(reader, kind, id, decision, &reason)?;
+                if kind == PendingKind::Hold
+                    && let Some(address) = source_form::find_held_form(viewer, id)
+                {
+                    return Ok(viewer.redirect_with_notice(&address, &Notice::done("The release is undone")));
+                }
+
                 // Return to the list, where `done` selects the confirmation message.
                 let done = if decision == QueueDecision::Admit { "admitted" } else { kind.name() };
                 redirect_to(&format!("/release?done={done}"))
             }
             Self::Plan(source, options) => {
                 // Nothing is sent yet: the operator first reads the new plan.
-                redirect_to(&PendingKind::Plan.path(releases.create_and_store_plan(reader, *source, options)?))
+                let plan = releases.create_and_store_plan(reader, *source, options.clone())?;
+                if let Some(form) = releases.find_source_form(plan) {
+                    source_form::store_options(viewer, &form, &options)?;
+                }
+                redirect_to(&PendingKind::Plan.path(plan))
             }
             Self::Approve(digest) => {
                 releases.approve_plan(reader, viewer.sign_in, id, &digest)?;
@@ -156,9 +166,8 @@ fn leave_released_plan(
     response: &PublishResponse,
     form: Option<SourceForm>,
 ) -> PageResult {
-    // Back must not lead to a form that would release the same again, whoever has released it.
     if let Some(form) = &form
-        && let Err(error) = DraftStore::new(viewer.context()).delete(&form.author, &form.draft)
+        && let Err(error) = source_form::close_form(viewer, form, response.hold.as_ref().map(|hold| hold.id))
     {
         tracing::debug!(%error, "cannot delete the form of a release; it expires within a day");
     }

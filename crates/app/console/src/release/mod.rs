@@ -4,6 +4,7 @@
 mod item;
 mod options_form;
 mod plan;
+mod source_form;
 
 use askama::Template;
 use axum::Router;
@@ -17,6 +18,7 @@ use crate::navigation;
 use crate::operations::{DocumentSource, Operations, OperatorServices, PendingKind, PendingSummary};
 
 pub(crate) use self::item::render_tlp_red_prompt;
+pub(crate) use self::source_form::read_stored_options;
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()

@@ -15,7 +15,7 @@ use url::form_urlencoded::Serializer;
 
 use crate::cases::find_strictest_tlp;
 use crate::operations::{DocumentSource, OperatorServices, PendingKind, ReleaseOptions, SourceForm};
-use crate::release::render_tlp_red_prompt;
+use crate::release::{read_stored_options, render_tlp_red_prompt};
 
 /// The parameters with which a link may fill an empty form.
 const LINKED_FIELDS: [&str; 2] = ["about", "object"];
@@ -89,11 +89,13 @@ pub(super) fn plan_draft_and_redirect(
     PublishDraft { document, mut query }: PublishDraft,
     layout: Option<ListLayout>,
     form: SourceForm,
+    fields: &FormFields,
 ) -> Result<Response, ServiceError> {
     let names =
         |list: Option<String>| list.iter().flat_map(|list| list.split_terminator(',')).map(str::to_owned).collect();
-    let options =
+    let drafted =
         ReleaseOptions { to: names(query.to.take()), groups: names(query.group.take()), ..Default::default() };
+    let options = read_stored_options(fields).unwrap_or(drafted);
     let source = DocumentSource::Written { document, query: Box::new(query), layout, form };
     let id = operations.releases.create_and_store_plan(reader, source, options)?;
     Ok(Redirect::to(&PendingKind::Plan.path(id)).into_response())

@@ -69,7 +69,11 @@ pub(super) async fn handle_editor_form(
 
     let now = viewer.context().hub.now().0;
     let stored = load_event_to_correct(&viewer, &form.fields).await?;
-    let (mut form, rows) = prefill_from_stored_event(form.fields, stored.as_ref());
+    let mut form = form.fields;
+    if let Some(stored) = &stored {
+        stored.refuse_stale_form(&mut form);
+    }
+    let (mut form, rows) = prefill_from_stored_event(form, stored.as_ref());
     let wants_plan = form.has("action", "plan");
     let pasted = if wants_plan { read_pasted_text(&viewer, &mut form).await? } else { None };
 
@@ -91,8 +95,10 @@ pub(super) async fn handle_editor_form(
         viewer.save_draft(&mut form).await?;
         let source = SourceForm::new(PATH, &form, viewer.account.id);
         let layout = pasted.and_then(|pasted| pasted.layout);
-        match viewer.read(move |reader| Ok(plan_draft_and_redirect(&operations, reader, draft, layout, source))).await?
-        {
+        let fields = form.clone();
+        let planning =
+            viewer.read(move |reader| Ok(plan_draft_and_redirect(&operations, reader, draft, layout, source, &fields)));
+        match planning.await? {
             Ok(response) => return Ok(response),
             Err(error) => form.add_service_error("", error)?,
         }
@@ -119,7 +125,7 @@ fn prefill_from_stored_event(mut form: FormFields, stored: Option<&StoredEvent>)
 
     // The form has no version yet when a correction starts.
     if form.optional_text("version").is_none() {
-        form = stored.prefill_form(form);
+        form = stored.prefill_form(form).with_version();
     }
     let rows = AttributeRow::list_from_event(&stored.event, &form);
     (form, rows)
@@ -157,12 +163,6 @@ fn draft_event(
         header.tags.push(case.set_recipients_and_build_tag(&viewer.context().hub, form));
     }
 
-    if stored.as_ref().is_some_and(|stored| !form.has("version", stored.version)) {
-        form.add_error(
-            "",
-            "The event has changed since you opened it. Copy what you typed, and start again from its page.",
-        );
-    }
     for (number, row) in (1..).zip(rows).filter(|(_, row)| row.is_invalid && !row.is_removed) {
         form.add_error("", format!("Value {number} is not a valid `{}`. Correct it, or tick Remove.", row.kind));
     }
@@ -310,9 +310,17 @@ impl StoredEvent {
         let form = form.with_value("blocking", answer);
 
         let hubs = self.query.to.iter().flat_map(|list| list.split_terminator(','));
-        let form =
-            hubs.fold(form, |form, hub| form.with_value("to", hub)).with_value("version", self.version.to_string());
-        EventHeader::prefill_form(form, &self.event, tags, self.tlp)
+        let form = form.with_values("to", hubs).with_value("version", self.version.to_string());
+        EventHeader::prefill_form(AttributeRow::prefill_form(form, &self.event), &self.event, tags, self.tlp)
+    }
+
+    fn refuse_stale_form(&self, form: &mut FormFields) {
+        let stored = self.prefill_form(FormFields::default());
+        let mut names =
+            Vec::from_iter(stored.pairs().map(|(name, _)| name).filter(|name| !["to", "detect"].contains(name)));
+        names.push("detect");
+        names.extend(self.is_case.then_some("to"));
+        form.refuse_if_stale(&stored, &names);
     }
 
     /// Addresses a case to the form's hubs, and returns the tag that keeps it among them.

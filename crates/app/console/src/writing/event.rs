@@ -187,6 +187,15 @@ impl AttributeRow {
         attributes.take(ROWS_MAX).map(|attribute| Self::new(attribute, form)).collect()
     }
 
+    /// Fills the form with the rows of a stored event.
+    pub(super) fn prefill_form(form: FormFields, event: &Value) -> FormFields {
+        Self::list_from_event(event, &FormFields::default()).into_iter().fold(form, |form, row| {
+            form.with_value(&format!("value-{}", row.uuid), row.value)
+                .with_value(&format!("comment-{}", row.uuid), row.comment)
+                .with_values("detect", row.is_detected.then_some(row.uuid))
+        })
+    }
+
     /// Takes the values from the form if it has this row, and otherwise from the stored attribute.
     fn new(attribute: &Value, form: &FormFields) -> Self {
         let uuid = read_string(attribute, "uuid").to_owned();

@@ -69,8 +69,9 @@ pub(super) async fn handle_case_form(State((alerts, operations)): Services, view
     };
     viewer.save_draft(&mut fields).await?;
     let source = SourceForm::new(CASE_PATH, &fields, viewer.account.id);
+    let form = fields.clone();
     let planned = viewer.read(move |reader| {
-        let plan = |draft| plan_draft_and_redirect(&operations, reader, draft, None, source).map_err(AlertError::from);
+        let plan = |draft| Ok(plan_draft_and_redirect(&operations, reader, draft, None, source, &form)?);
         Ok(alerts.draft_case(&case).and_then(plan))
     });
     match planned.await? {
@@ -151,7 +152,7 @@ fn plan_note_and_redirect(
     let quoted = list_quoted_objects(reader, form)?;
     let plan = |mut draft: PublishDraft| {
         draft.query.derived_from.get_or_insert_default().0.extend(quoted);
-        plan_draft_and_redirect(operations, reader, draft, None, source).map_err(AlertError::from)
+        plan_draft_and_redirect(operations, reader, draft, None, source, form).map_err(AlertError::from)
     };
     Ok(alerts.draft_note(&reader.with_red(), &note).and_then(plan))
 }

@@ -12,6 +12,7 @@ mod read;
 mod work;
 
 pub use self::draft::{CaseForm, HUBS_TAG_PREFIX, NoteForm, PublishDraft, format_hubs_tag};
+pub use self::new_case::restate_case_hubs;
 pub use self::notes::{
     CaseDetail, CaseEntry, CaseList, LinkedObject, NoteList, TimelineEntry, TimelineEntryKind, find_annotated_object,
     has_red_notes, list_object_notes,

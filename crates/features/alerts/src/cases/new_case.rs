@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use cresset_gateway::HubInfo;
 use cresset_hub::text::format_utc_time;
 use cresset_interop::alert::{TEXT_CHARS_MAX, TITLE_CHARS_MAX};
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 use serde_json::{Value, json};
 
-use super::draft::{CaseForm, PublishDraft, format_hubs_tag, validate_text_field};
-use crate::case_identity::{DESCRIPTION_REPORT, new_case_id};
+use super::draft::{CaseForm, HUBS_TAG_PREFIX, PublishDraft, format_hubs_tag, validate_text_field};
+use crate::case_identity::{DESCRIPTION_REPORT, is_case, new_case_id};
 use crate::error::AlertError;
 use crate::forms::AlertFormParser;
 use crate::service::AlertService;
@@ -68,6 +69,26 @@ impl AlertService {
         }
         tags
     }
+}
+
+/// Makes a drafted case name this hub and those with these domains as its participants. Other documents stay as they are.
+pub fn restate_case_hubs(hub: &HubInfo, document: &mut Vec<u8>, domains: &[String]) {
+    let mut parsed: Value = serde_json::from_slice(document).unwrap_or_default();
+    let id = parsed.pointer("/Event/uuid").and_then(Value::as_str).unwrap_or_default();
+    if !ObjectUuid::parse_hyphenated(id).is_ok_and(|id| is_case(&id)) {
+        return;
+    }
+    let Some(tags) = parsed.pointer_mut("/Event/Tag").and_then(Value::as_array_mut) else { return };
+
+    let snapshot = hub.membership();
+    let named = snapshot.roster.hubs().iter().filter(|other| domains.contains(&other.domain));
+    let participants = named.map(|other| other.id).chain([hub.id()]).collect();
+    for name in tags.iter_mut().filter_map(|tag| tag.get_mut("name")) {
+        if name.as_str().is_some_and(|name| name.starts_with(HUBS_TAG_PREFIX)) {
+            *name = format_hubs_tag(&participants).into();
+        }
+    }
+    *document = parsed.to_string().into_bytes();
 }
 
 /// Checks that a case's title is one short, non-empty line.

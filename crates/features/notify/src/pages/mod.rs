@@ -21,7 +21,7 @@ use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::log::events::ActionKind;
 use cresset_ui::text::{self, humanise_sector_name};
 use cresset_ui::{
-    Form, FormFields, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, render,
+    Form, FormFields, Notice, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, render,
     render_with_status,
 };
 
@@ -29,8 +29,11 @@ use crate::channel::ChannelStatus;
 use crate::config::{NotificationTopic, SubscribeError, Subscription};
 use crate::passing::{Reach, ReachStatus, Recipient};
 use crate::service::Notifier;
+use crate::sources::find_mistake_in_watched_value;
 
 pub(crate) const SUBSCRIPTIONS: NavEntry = NavEntry::new(NavGroup::Hub, 40, "Subscriptions", "/subscriptions", "bell");
+/// Most mistakes that a refusal names.
+const MISTAKES_MAX: usize = 10;
 
 #[derive(Template)]
 #[template(path = "list.html")]
@@ -48,8 +51,6 @@ struct ChannelPage {
     is_adjustable: bool,
     watch: Vec<String>,
     form: FormFields,
-    /// The confirmation message for the last action, or empty.
-    done: &'static str,
     topics: Vec<(String, String)>,
     severities: Vec<(String, String)>,
     sectors: Vec<(String, String)>,
@@ -81,19 +82,8 @@ async fn show_channel_list(State(notifier): Service, viewer: Viewer) -> PageResu
     render(&ListPage { page: viewer.new_page(SUBSCRIPTIONS, "Subscriptions"), channels })
 }
 
-async fn show_channel_page(
-    State(notifier): Service,
-    viewer: Viewer,
-    Path(name): Path<String>,
-    query: FormFields,
-) -> PageResult {
-    let done = match query.text("done") {
-        "save" => "The subscription is saved, and applies from now on.",
-        "reset" => "The subscription of the configuration file applies again.",
-        "test" => "The test message was accepted.",
-        _ => "",
-    };
-    render(&ChannelPage { done, ..ChannelPage::new(&notifier, &viewer, &name)? })
+async fn show_channel_page(State(notifier): Service, viewer: Viewer, Path(name): Path<String>) -> PageResult {
+    render(&ChannelPage::new(&notifier, &viewer, &name)?)
 }
 
 /// Handles a channel's form: saves or resets the subscription, or sends a test message. Shows the form again after
@@ -111,7 +101,8 @@ async fn handle_channel_form(
     viewer.require_operator()?;
     let page = ChannelPage::new(&notifier, &viewer, &name)?;
 
-    // `action` is the button that was pressed. Parsing records any mistakes in `fields`.
+    fields.refuse_if_stale(&page.form, &["subscribe", "sectors", "severity", "watch"]);
+
     let action = fields.text("action").to_owned();
     let new_subscription = match action.as_str() {
         "save" => Some(parse_subscription(&mut fields)),
@@ -124,12 +115,16 @@ async fn handle_channel_form(
     if fields.is_valid() {
         let operator = viewer.account.id;
         let channel = name.clone();
+        let outcome = match new_subscription {
+            Some(_) => "The subscription is saved, and applies from now on",
+            None => "The subscription of the configuration file applies again",
+        };
         let change = move || match new_subscription {
             Some(subscription) => Ok(notifier.override_subscription(&channel, subscription, &operator)),
             None => Ok(notifier.reset_subscription(&channel, &operator)),
         };
         match viewer.run_blocking_for_page(change).await? {
-            Ok(()) => return redirect_with_confirmation(&name, &action),
+            Ok(()) => return redirect_with_confirmation(&viewer, &name, outcome),
             Err(SubscribeError::Invalid(error)) => fields.add_error(error.key, &error.reason),
             Err(SubscribeError::Service(error)) => return Err(error.into()),
         }
@@ -147,7 +142,9 @@ async fn send_test_and_show_result(
     mut page: ChannelPage,
 ) -> PageResult {
     let status = notifier.send_test_message(name).await?;
-    let Some(error) = status.target.error.clone() else { return redirect_with_confirmation(name, "test") };
+    let Some(error) = status.target.error.clone() else {
+        return redirect_with_confirmation(viewer, name, "The test message was accepted");
+    };
 
     page.form.add_error("", format!("The test message was not accepted: {error}"));
     page.channel = ChannelRow::new(status, viewer);
@@ -155,8 +152,8 @@ async fn send_test_and_show_result(
 }
 
 /// `name` is a validated channel name, so it needs no escaping.
-fn redirect_with_confirmation(name: &str, action: &str) -> PageResult {
-    Ok(Redirect::to(&format!("/subscriptions/{name}?done={action}")).into_response())
+fn redirect_with_confirmation(viewer: &Viewer, name: &str, outcome: &str) -> PageResult {
+    viewer.redirect_with_notice(&format!("/subscriptions/{name}"), &Notice::done(outcome))
 }
 
 /// Form fields are named after the configuration keys. The `watch` topic is implied by a non-empty watch list.
@@ -173,6 +170,9 @@ fn parse_subscription(form: &mut FormFields) -> Subscription {
     let mut seen = BTreeSet::new();
     let values = form.text("watch").lines().map(str::trim).filter(|line| !line.is_empty() && seen.insert(*line));
     let watch: Vec<String> = values.map(str::to_owned).collect();
+    for fault in watch.iter().filter_map(|value| find_mistake_in_watched_value(value)).take(MISTAKES_MAX) {
+        form.add_error("watch", fault);
+    }
     if !watch.is_empty() {
         topics.insert(NotificationTopic::Watch);
     }
@@ -180,10 +180,12 @@ fn parse_subscription(form: &mut FormFields) -> Subscription {
 }
 
 fn subscription_to_form_fields(subscription: &Subscription) -> FormFields {
-    let form = FormFields::default().with_value("watch", subscription.watch.join("\n"));
-    let form = subscription.severity.iter().fold(form, |form, severity| form.with_value("severity", severity.name()));
-    let form = subscription.topics.iter().fold(form, |form, topic| form.with_value("subscribe", topic.to_string()));
-    subscription.sectors.iter().fold(form, |form, sector| form.with_value("sectors", sector))
+    FormFields::default()
+        .with_value("watch", subscription.watch.join("\n"))
+        .with_values("severity", subscription.severity.map(|severity| severity.name()))
+        .with_values("subscribe", subscription.topics.iter().filter(|topic| **topic != NotificationTopic::Watch))
+        .with_values("sectors", &subscription.sectors)
+        .with_version()
 }
 
 fn topic_name(topic: NotificationTopic) -> String {
@@ -214,7 +216,6 @@ impl ChannelPage {
             is_adjustable: subscription.has_only_internal_topics(),
             form: subscription_to_form_fields(&subscription),
             watch: subscription.watch,
-            done: "",
             topics: topics.map(|topic| (topic.to_string(), topic_name(topic))).collect(),
             severities: std::iter::once((String::new(), "Any".to_owned())).chain(severities).collect(),
             sectors: SECTORS.iter().map(|sector| ((*sector).to_owned(), humanise_sector_name(sector))).collect(),

@@ -51,7 +51,19 @@ async fn an_operator_changes_what_an_inside_channel_reports() {
     for wrong in [("subscribe", "early-warning"), ("subscribe", "concerns"), ("subscribe", "x"), ("severity", "x")] {
         assert_eq!(operator.post(path, &[save, wrong]).await.status, StatusCode::UNPROCESSABLE_ENTITY);
     }
+    for wrong in ["198.51.100.0/33", "198.51.100.300", "2001:db8::/129", "actr:Name", "tag:"] {
+        let refused = operator.post(path, &[save, ("watch", &format!("a.example\n{wrong}"))]).await;
+        assert!(refused.status == 422 && refused.text().contains(&format!("<code>{wrong}</code>")), "{wrong}");
+    }
     assert_eq!(notifier.subscription("chat").unwrap(), configured);
+
+    let opened_before = operator.get(path).await.text();
+    let valid =
+        "198.51.100.0/24\n198.51.100.7/32\n2001:db8::1\nactor:Name\ntag:tlp:green\nhttp://a.example/\nHKLM:\\Run";
+    assert_eq!(operator.post(path, &[save, ("watch", valid)]).await.status, StatusCode::SEE_OTHER);
+    let (_, edit_form) = opened_before.split_once("What it reports").unwrap();
+    let stale = operator.press(edit_form, path, &form).await;
+    assert!(stale.status == 422 && stale.text().contains("this is now “198.51.100.0/24"), "{}", stale.text());
 
     operator.post(path, &form).await;
     let changed = notifier.subscription("chat").unwrap();

@@ -119,10 +119,9 @@ async fn handle_submit(
     }
 
     // Every button saves the texts first, so that nothing that was typed is lost.
-    let change = parse_draft_change(&mut form);
-    if form.is_valid()
-        && let Err(error) = reports.change_draft(viewer.account.principal(), &change).await
-    {
+    let request = parse_request(&mut form);
+    let entries = parse_entry_changes(&mut form);
+    if let Err(error) = save_changes(&reports, &viewer, &mut form, &request, &entries).await {
         form.add_service_error("", error)?;
     }
 
@@ -133,11 +132,11 @@ async fn handle_submit(
 
     // After a plain edit, return to the page.
     if !is_shared && !form.has("action", "download") {
-        return redirect_to(&build_page_url(&form, change.entry.as_ref()));
+        return redirect_to(&build_page_url(&form, entries.last()));
     }
 
     // Sharing always uses the edition for other hubs, whichever one the page shows.
-    let request = ReportRequest { shared: is_shared || change.report.shared, ..change.report };
+    let request = ReportRequest { shared: is_shared || request.shared, ..request };
     let plan_path = match reports.build_report(viewer.account.principal(), &request, COUNT_WAIT).await {
         // Nothing is sent yet: a person reviews and confirms the plan, as for any release.
         Ok(report) if is_shared => {
@@ -157,6 +156,44 @@ async fn handle_submit(
         Err(error) => form.add_service_error("", error)?,
     }
     render_page(&reports, can_release, &viewer, form).await
+}
+
+/// Saves the texts, and then each change of an entry, unless the form has errors or is stale.
+async fn save_changes(
+    reports: &Arc<ReportService>,
+    viewer: &Viewer,
+    form: &mut FormFields,
+    request: &ReportRequest,
+    entries: &[EntryChange],
+) -> Result<(), ServiceError> {
+    let mut revision = None;
+    if form.has_version() {
+        let principal = viewer.account.principal();
+        let draft = reports.compose_with_draft(Author::Staff, principal, request, None, COUNT_WAIT).await?.draft;
+        let comments = form.pairs().map(|(name, _)| name).filter(|name| name.starts_with(COMMENT_PREFIX));
+        let names = Vec::from_iter(TEXTS.into_iter().chain(comments).map(str::to_owned));
+        form.refuse_if_stale(&build_stored_form(&draft), &Vec::from_iter(names.iter().map(String::as_str)));
+        revision = Some(draft.revision);
+    }
+    if !form.is_valid() {
+        return Ok(());
+    }
+
+    let mut change = DraftChange { report: request.clone(), clear: form.has("action", "clear"), ..Default::default() };
+    let mut entries = entries.iter().cloned();
+    if !change.clear {
+        let [key_points, actions, assessment, label] = TEXTS.map(|name| form.get_all(name).pop());
+        change.texts = Some(TextChange { key_points, actions, assessment, label, revision });
+        change.entry = entries.next();
+    }
+    loop {
+        reports.change_draft(viewer.account.principal(), &change).await?;
+        change.texts = None;
+        change.entry = entries.next();
+        if change.clear || change.entry.is_none() {
+            return Ok(());
+        }
+    }
 }
 
 /// The page with the form's period and audience, scrolled to the entry that was changed.
@@ -190,8 +227,18 @@ async fn render_page(
 
     // Build the report with the analysts' saved edits (the draft). `None` means no unsaved change to preview.
     match reports.compose_with_draft(Author::Staff, viewer.account.principal(), &request, None, PAGE_WAIT).await {
-        Ok(ComposedReport { report, draft, .. }) => {
-            form = fill_from_draft(form, &draft);
+        Ok(ComposedReport { mut report, draft, .. }) => {
+            let stored = build_stored_form(&draft);
+            for name in TEXTS.into_iter().chain(["opened"]) {
+                if form.get_all(name).is_empty() {
+                    form.copy_field(&stored, name);
+                }
+            }
+
+            // A refused form keeps its comments.
+            for entry in &mut report.entries {
+                entry.comment = form.get_all(&format!("{COMMENT_PREFIX}{}", entry.id)).pop().or(entry.comment.take());
+            }
             shown = Some(ShownReport {
                 tlp: report.tlp,
                 period: format!("{} to {}", report.first_day, report.last_day),
@@ -233,6 +280,9 @@ impl ReportPage {
 const HUBS: &str = "hubs";
 /// The fields that select the period, the audience and the language.
 const SCOPE: [&str; 4] = ["days", "until", "audience", "language"];
+const TEXTS: [&str; 4] = ["key_points", "actions", "assessment", "label"];
+/// The field of a comment is named by this and its entry's id.
+const COMMENT_PREFIX: &str = "comment:";
 
 fn parse_request(form: &mut FormFields) -> ReportRequest {
     let choose = |days: &str| days.parse::<u64>().map_err(|_| "Choose an option from the list.");
@@ -254,42 +304,35 @@ fn read_audience(form: &FormFields) -> Option<String> {
     form.optional_text("leave_out").or_else(|| form.optional_text("audience"))
 }
 
-fn parse_draft_change(form: &mut FormFields) -> DraftChange {
-    let report = parse_request(form);
-    if form.has("action", "clear") {
-        return DraftChange { report, clear: true, ..DraftChange::default() };
+fn build_stored_form(draft: &DraftView) -> FormFields {
+    let mut form = FormFields::default()
+        .with_value("key_points", &draft.key_points)
+        .with_value("actions", &draft.actions)
+        .with_value("assessment", &draft.assessment)
+        .with_value("label", tlp_name(draft.label));
+    for entry in &draft.entries {
+        form = form.with_values(&format!("{COMMENT_PREFIX}{}", entry.id), &entry.comment);
     }
-    let text = |name: &str| form.get_all(name).pop();
-    let texts = TextChange {
-        key_points: text("key_points"),
-        actions: text("actions"),
-        assessment: text("assessment"),
-        label: form.optional_text("label"),
-        revision: form.text("revision").parse().ok(),
-    };
-    DraftChange { report, clear: false, texts: Some(texts), entry: parse_entry_change(form) }
+    form.with_version()
 }
 
-/// Fills the text fields that were not submitted from the stored draft.
-fn fill_from_draft(form: FormFields, draft: &DraftView) -> FormFields {
-    let stored = [
-        ("key_points", draft.key_points.clone()),
-        ("actions", draft.actions.clone()),
-        ("assessment", draft.assessment.clone()),
-        ("label", tlp_name(draft.label)),
-        ("revision", draft.revision.to_string()),
-    ];
-    stored.into_iter().fold(
-        form,
-        |form, (name, value)| if form.get_all(name).is_empty() { form.with_value(name, value) } else { form },
-    )
+/// Lists the comments that were edited, and then what a button does to its entry. The other comments leave the form.
+fn parse_entry_changes(form: &mut FormFields) -> Vec<EntryChange> {
+    let edited = form.list_edited_fields();
+    let mut changes = Vec::new();
+    for (name, text) in form.clone().pairs() {
+        let Some(id) = name.strip_prefix(COMMENT_PREFIX) else { continue };
+        if edited.contains(name) {
+            changes.push(EntryChange { id: id.to_owned(), comment: Some(text.to_owned()), ..EntryChange::default() });
+        } else {
+            form.take_all(name);
+        }
+    }
+    changes.extend(parse_pressed_button(form));
+    changes
 }
 
-fn parse_entry_change(form: &FormFields) -> Option<EntryChange> {
-    if let Some(id) = form.optional_text("comment") {
-        let comment = Some(form.raw(&format!("comment:{id}")).to_owned());
-        return Some(EntryChange { id, comment, ..EntryChange::default() });
-    }
+fn parse_pressed_button(form: &FormFields) -> Option<EntryChange> {
     if let Some((position, id)) = form.text("move").split_once(' ') {
         return Some(EntryChange { id: id.to_owned(), position: position.parse().ok(), ..EntryChange::default() });
     }

@@ -213,11 +213,12 @@ async fn the_page_edits_the_same_draft() {
     bench.publish(2, "Ports", &["tlp:amber"], vec![]).await;
     let browser = Browser::for_feature(&bench.hub, bench.reports.clone(), &[]);
     let comment = format!("comment:{}", id(1));
+    let older_page = browser.get("/report").await.text();
     for fields in [
-        &[("pin", &*id(1)), ("key_points", "Typed before the click."), ("revision", "0")][..],
+        &[("pin", &*id(1)), ("key_points", "Typed before the click.")][..],
         &[("object", &id(2))],
         &[("move", &format!("1 {}", id(2)))],
-        &[("comment", &id(1)), (&comment, "</textarea>Seen here.")],
+        &[("action", "save"), (&comment, "</textarea>Seen here.")],
     ] {
         assert_eq!(browser.post("/report", fields).await.status, 303, "{fields:?}");
     }
@@ -230,11 +231,32 @@ async fn the_page_edits_the_same_draft() {
     let wider = browser.post("/report", &[("leave_out", "green"), ("audience", "")]).await;
     assert!(!browser.get(wider.header("location")).await.text().contains("Ports"));
 
-    let stale = browser.post("/report", &[("key_points", "From an older page."), ("revision", "0")]).await;
-    assert!(stale.status == 422 && stale.text().contains("From an older page."));
+    let typed = [("key_points", "From an older page."), (&comment, "Not saved yet.")];
+    let stale = browser.press(&older_page, "/report", &typed).await;
+    assert_eq!(stale.status, 422);
+    for expected in ["From an older page.</textarea>", "Not saved yet.</textarea>", "“Typed before the click.”"] {
+        assert!(stale.text().contains(expected), "{expected}");
+    }
     browser.post("/report", &[("drop", &id(2))]).await;
     assert!(browser.get("/report").await.text().contains("Restore"));
     assert_eq!(key_points(&bench).await, ["Typed before the click.", "Grid"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_page_that_stays_open_after_a_download_does_not_conflict_with_itself() {
+    let bench = Bench::start().await;
+    let browser = Browser::for_feature(&bench.hub, bench.reports.clone(), &[]);
+    let page = browser.get("/report").await.text();
+    let download = async |text: &str| {
+        browser.press(&page, "/report", &[("action", "download"), ("assessment", text), ("label", "green")]).await
+    };
+    for text in ["First thoughts.", "Second thoughts."] {
+        let file = download(text).await;
+        assert!(file.status == 200 && file.text().contains(text), "{text}");
+    }
+
+    browser.post("/report", &[("assessment", "From a colleague.")]).await;
+    assert_eq!(download("Third thoughts.").await.status, 422);
 }
 
 #[tokio::test(flavor = "multi_thread")]

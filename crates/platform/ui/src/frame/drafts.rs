@@ -83,6 +83,21 @@ impl DraftStore {
         Ok(pairs.map(|pairs| pairs.into_iter().fold(FormFields::default(), add)))
     }
 
+    /// The newest form of this account in which the field `name` has this value, with its id.
+    pub fn find(
+        &self,
+        account: &AccountId,
+        name: &str,
+        value: &str,
+    ) -> Result<Option<(String, FormFields)>, StoreError> {
+        for id in self.rows.with_prefix(format!("{account}/")).list_names("")?.into_iter().rev() {
+            if let Some(form) = self.load(account, &id)?.filter(|form| form.has(name, value)) {
+                return Ok(Some((id, form)));
+            }
+        }
+        Ok(None)
+    }
+
     /// Deletes a form, such as one whose event was released.
     pub fn delete(&self, account: &AccountId, id: &str) -> Result<(), StoreError> {
         self.rows.commit(format!("{account}/{id}"), None)

@@ -2,22 +2,17 @@
 
 use std::fmt::Display;
 
-use axum::body::{Body, Bytes};
-use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Multipart, Request};
+use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode, Uri, header};
+use axum::http::{StatusCode, Uri};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use url::form_urlencoded;
 
 use super::error::PageError;
-use super::viewer::Viewer;
 
-const FORM_BYTES_MAX: usize = 32 << 20;
-const FIELDS_MAX: usize = 10_000;
-/// Longest multipart boundary (RFC 2046 section 5.1.1).
-const BOUNDARY_BYTES_MAX: usize = 70;
+pub(super) const FIELDS_MAX: usize = 10_000;
 
 /// Submitted field values and their validation errors. The field macros of `ui.html` show both.
 ///
@@ -26,34 +21,6 @@ const BOUNDARY_BYTES_MAX: usize = 70;
 pub struct FormFields {
     values: Vec<(String, String)>,
     errors: Vec<(String, String)>,
-}
-
-/// Extracts a URL-encoded or multipart POST form and checks its CSRF token. It does not check the viewer's role.
-#[derive(Debug)]
-pub struct Form {
-    /// Its text fields.
-    pub fields: FormFields,
-    /// The files that were chosen.
-    pub files: Vec<Upload>,
-}
-
-/// Extracts the request for a page that may have TLP:RED: the query of a `GET`, or the checked form of a `POST`.
-#[derive(Debug)]
-pub struct ViewRequest {
-    pub fields: FormFields,
-    /// True for a `POST` only, so that no link or prefetch can cause a logged read.
-    pub opens_red: bool,
-}
-
-/// A file in a form.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Upload {
-    /// The name of its field.
-    pub field: String,
-    /// Its name, as the browser gave it.
-    pub name: String,
-    /// Its content.
-    pub bytes: Vec<u8>,
 }
 
 impl FormFields {
@@ -72,10 +39,26 @@ impl FormFields {
         self
     }
 
+    /// Adds several values, such as the ticked boxes of a group.
+    pub fn with_values(self, name: &str, values: impl IntoIterator<Item = impl Display>) -> Self {
+        values.into_iter().fold(self, |form, value| form.with_value(name, value.to_string()))
+    }
+
     /// Replaces the values of a field.
     pub fn set_value(&mut self, name: &str, value: impl Into<String>) {
-        self.values.retain(|(known, _)| known != name);
+        self.take_all(name);
         self.values.push((name.to_owned(), value.into()));
+    }
+
+    /// Replaces the values of a field by those that it has in `other`.
+    pub fn copy_field(&mut self, other: &Self, name: &str) {
+        self.take_all(name);
+        self.values.extend(other.values.iter().filter(|(known, _)| known == name).cloned());
+    }
+
+    /// Removes a field, and returns its values.
+    pub fn take_all(&mut self, name: &str) -> Vec<String> {
+        self.values.extract_if(.., |(known, _)| known == name).map(|(_, value)| value).collect()
     }
 
     /// All fields with their values, in order.
@@ -175,113 +158,5 @@ impl<S: Sync> FromRequestParts<S> for FormFields {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, PageError> {
         Ok(Self::from_query(&parts.uri))
-    }
-}
-
-impl<S: Sync> FromRequest<S> for Form {
-    type Rejection = PageError;
-
-    async fn from_request(request: Request, state: &S) -> Result<Self, PageError> {
-        let (mut parts, body) = request.into_parts();
-        let viewer = Viewer::from_request_parts(&mut parts, state).await?;
-        let body = axum::body::to_bytes(body, FORM_BYTES_MAX).await.map_err(|_| {
-            let message = format!("The form is incomplete, or larger than {} MiB.", FORM_BYTES_MAX >> 20);
-            PageError::new(StatusCode::PAYLOAD_TOO_LARGE, message)
-                .with_hint("Release large files with `cresset publish`.")
-        })?;
-
-        let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-        let form = match content_type.filter(|value| value.starts_with("multipart/form-data")) {
-            Some(content_type) => Self::from_multipart(content_type, body)
-                .await
-                .ok_or_else(|| PageError::bad_request("The form is malformed."))?,
-            None => Self { fields: FormFields::decode(&body), files: Vec::new() },
-        };
-
-        viewer.verify_form_token(form.fields.raw("token"))?;
-        Ok(form)
-    }
-}
-
-impl<S: Sync> FromRequest<S> for ViewRequest {
-    type Rejection = PageError;
-
-    async fn from_request(request: Request, state: &S) -> Result<Self, PageError> {
-        let opens_red = request.method() == Method::POST;
-        let fields = if opens_red {
-            <Form as FromRequest<S>>::from_request(request, state).await?.fields
-        } else {
-            FormFields::from_query(request.uri())
-        };
-        Ok(Self { fields, opens_red })
-    }
-}
-
-impl Form {
-    /// Parses a `multipart/form-data` body into text fields and files; `None` if it is malformed or exceeds a
-    /// limit.
-    async fn from_multipart(content_type: &str, body: Bytes) -> Option<Self> {
-        let (_, boundary) = content_type.split_once("boundary=")?;
-        if boundary.trim_matches('"').len() > BOUNDARY_BYTES_MAX {
-            return None;
-        }
-
-        // The body has been read already, but axum's parser takes only a request.
-        let mut request = Request::new(Body::from(body));
-        request.headers_mut().insert(header::CONTENT_TYPE, content_type.parse().ok()?);
-        DefaultBodyLimit::max(FORM_BYTES_MAX).apply(&mut request);
-        let mut parts = <Multipart as FromRequest<()>>::from_request(request, &()).await.ok()?;
-
-        let mut form = Self { fields: FormFields::default(), files: Vec::new() };
-        // One extra iteration is needed to detect the end of the body.
-        for _ in 0..=FIELDS_MAX {
-            let Some(part) = parts.next_field().await.ok()? else { return Some(form) };
-            let field = part.name()?.to_owned();
-            let file_name = part.file_name().map(str::to_owned);
-            let content = part.bytes().await.ok()?;
-            match file_name {
-                // A file field that was left empty.
-                Some(name) if name.is_empty() => {}
-                Some(name) => form.files.push(Upload { field, name, bytes: content.to_vec() }),
-                None => form.fields.values.push((field, String::from_utf8_lossy(&content).into_owned())),
-            }
-        }
-
-        // The form has more than `FIELDS_MAX` parts.
-        None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const FIELD: &str = "--x\r\nContent-Disposition: form-data; name=\"to\"\r\n\r\nEE\r\n";
-
-    fn file(name: &str, content: &str) -> String {
-        format!("--x\r\nContent-Disposition: form-data; name=\"file\"; filename=\"{name}\"\r\n\r\n{content}\r\n")
-    }
-
-    async fn parse(body: &str) -> Option<Form> {
-        Form::from_multipart("multipart/form-data; boundary=x", body.to_owned().into()).await
-    }
-
-    #[tokio::test]
-    async fn fields_and_files_are_read() {
-        // Larger than axum's default limit of 2 MiB.
-        let content = "{\r\n\r\n}".repeat(400_000);
-        let form = parse(&format!("{FIELD}{}{}--x--\r\n", file("é.json", &content), file("", ""))).await.unwrap();
-        assert_eq!(form.fields.get_all("to"), ["EE"]);
-        assert!(form.files == [Upload { field: "file".into(), name: "é.json".into(), bytes: content.into() }]);
-    }
-
-    #[tokio::test]
-    async fn truncated_and_overlong_bodies_are_refused() {
-        let body = format!("{FIELD}{}--x--", file("a.json", "{}"));
-        for length in 0..body.len() {
-            assert!(parse(&body[..length]).await.is_none(), "{length}");
-        }
-        assert!(parse(&(FIELD.repeat(FIELDS_MAX) + "--x--")).await.is_some());
-        assert!(parse(&(FIELD.repeat(FIELDS_MAX + 1) + "--x--")).await.is_none());
     }
 }

@@ -8,7 +8,7 @@ use askama::Template;
 use axum::Router;
 use axum::extract::{ConnectInfo, MatchedPath, Request, State};
 use axum::http::{HeaderValue, Method, StatusCode, header};
-use axum::middleware::{Next, from_fn_with_state, map_response};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::post;
 use cresset_gateway::recording::{RouteEffect, run_and_record_request};
@@ -17,8 +17,9 @@ use tower_http::catch_panic::CatchPanicLayer;
 use url::form_urlencoded::byte_serialize;
 
 use super::error::{PageError, PageResult};
-use super::form::{Form, FormFields};
+use super::form::FormFields;
 use super::page::{Page, render_with_status};
+use super::posted::{Form, TypedText, run_form_to_its_end};
 use super::redirect::append_notice_id;
 use super::role::Role;
 use super::sessions::SecretPurpose;
@@ -45,6 +46,7 @@ const HEADERS: [(&str, &str); 7] = [
 struct ErrorPage<'a> {
     page: Page,
     error: &'a PageError,
+    typed: &'a [(String, String)],
 }
 
 /// Mounts `pages` behind the session guard, and `public` and the static files outside it. Every response gets the security headers.
@@ -53,6 +55,7 @@ pub fn build_session_protected_router(site: &Arc<ConsoleSite>, pages: Router, pu
         .route("/signout", post(sign_out))
         .fallback(async || PageError::not_found())
         .method_not_allowed_fallback(async || PageError::not_found())
+        .layer(from_fn(run_form_to_its_end))
         .layer(from_fn_with_state(site.clone(), authenticate_and_log_request))
         .merge(public)
         .merge(site.layout.build_asset_routes())
@@ -89,7 +92,7 @@ async fn authenticate_and_log_request(State(site): State<Arc<ConsoleSite>>, requ
 
     // A failed handler leaves its error in the response. Only here is the viewer known, whose layout the page needs.
     match response.extensions().get::<PageError>() {
-        Some(error) => render_error(error, &viewer),
+        Some(error) => render_error(error, response.extensions().get(), &viewer),
         None => response,
     }
 }
@@ -146,14 +149,15 @@ async fn sign_out(viewer: Viewer, _: Form) -> PageResult {
     Ok(([viewer.site.build_set_cookie_header("session", "")], Redirect::to("/signin")).into_response())
 }
 
-fn render_error(error: &PageError, viewer: &Viewer) -> Response {
+fn render_error(error: &PageError, typed: Option<&TypedText>, viewer: &Viewer) -> Response {
     let title = match error.status {
         StatusCode::NOT_FOUND => "Not found",
         StatusCode::FORBIDDEN => "Not allowed",
         status if status.is_client_error() => "Invalid request",
         _ => "Something went wrong",
     };
-    let page = ErrorPage { page: viewer.build_page_layout(None, title.to_owned()), error };
+    let typed = typed.map(|typed| typed.0.as_slice()).unwrap_or_default();
+    let page = ErrorPage { page: viewer.build_page_layout(None, title.to_owned()), error, typed };
     render_with_status(error.status, &page).into_response()
 }
 

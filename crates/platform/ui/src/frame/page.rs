@@ -86,6 +86,11 @@ impl Page {
         NavLink { label: entry.label, path: entry.path, icon: entry.icon, is_current }
     }
 
+    /// A new token for one use, by which a form's repeats are recognised.
+    pub fn create_form_id(&self) -> String {
+        cresset_crypto::random_bytes::<12>().map(|random| HEXLOWER.encode(&random)).unwrap_or_default()
+    }
+
     /// Whether the viewer is an auditor.
     pub fn is_auditor(&self) -> bool {
         self.role == Role::Auditor
@@ -212,6 +217,11 @@ pub struct Notice {
 }
 
 impl Notice {
+    /// Confirms an action that needs no details.
+    pub fn done(heading: impl Into<String>) -> Self {
+        Self { heading: heading.into(), ..Self::default() }
+    }
+
     /// The CSS class of its banner.
     pub fn tone(&self) -> &'static str {
         if self.is_warning { "warn" } else { "ok" }

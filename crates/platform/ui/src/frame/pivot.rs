@@ -129,8 +129,8 @@ impl PivotLinkCodec {
     }
 }
 
-/// With a fixed nonce, AES-GCM-SIV (RFC 8452) discloses only whether two links are equal.
-fn fixed_nonce() -> Nonce {
+/// With a fixed nonce, AES-GCM-SIV (RFC 8452) discloses only whether two texts are equal.
+pub(super) fn fixed_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 

@@ -9,6 +9,7 @@ use data_encoding::HEXLOWER;
 use super::page::Layout;
 use super::pivot::PivotLinkCodec;
 use super::sessions::{SessionSecret, Sessions};
+use super::submissions::Submissions;
 
 /// State shared by all requests to a console.
 pub struct ConsoleSite {
@@ -20,6 +21,7 @@ pub struct ConsoleSite {
     pub pivots: PivotLinkCodec,
     /// The navigation and the static files.
     pub layout: Arc<Layout>,
+    pub(super) submissions: Submissions,
     /// The console's public origin, needed if a proxy rewrites the `Host` header.
     origin: Option<String>,
 }
@@ -32,6 +34,7 @@ impl ConsoleSite {
             sessions: Sessions::new(context),
             pivots: PivotLinkCodec::load_or_generate_key(context),
             layout: Arc::new(layout),
+            submissions: Submissions::default(),
             origin,
         }
     }

@@ -99,7 +99,7 @@ impl Viewer {
         }
 
         Err(PageError::forbidden("The form belongs to another session. Nothing was changed.")
-            .with_hint("Go back, copy what you typed, and reload the page."))
+            .with_hint("Open the page again."))
     }
 
     /// Reads as this person, on a blocking thread. Scans stop when the request is dropped.
