@@ -6,6 +6,7 @@ import { launch } from "./browser.js";
 import * as casework from "./casework.js";
 import * as constituents from "./constituents.js";
 import * as duty from "./duty.js";
+import * as forms from "./forms.js";
 import * as matching from "./matching.js";
 import { up } from "./network.js";
 import * as objects from "./objects.js";
@@ -35,6 +36,8 @@ const TESTS = [
   duty.redOpensOnRequest,
   duty.aRequestIsAnswered,
   duty.aWarningRingsAndIsAcknowledged,
+  forms.aStaleUpdateSaysWhatChangedAndAcknowledgeKeepsTheNote,
+  forms.theReportIsDownloadedEditedAndDownloadedAgain,
   constituents.anAdvisoryNamesItsConstituentsInFiveClicks,
   constituents.aConstituentReadsItsOwnPage,
   sharing.searchFindsADefangedValue,
@@ -52,6 +55,7 @@ const TESTS = [
   attachments.aRecordingIsFetchedFromTheMapAndNeverRendered,
   transfers.anImportNamesItsOriginAndARefusedFileItsCause,
   admin.aConstituentIsAddedWithItsAssets,
+  forms.aReloadShowsTheSameKey,
   admin.constituentsAreImportedAfterADryRun,
   admin.aSubscriptionIsChanged,
   signin.aLinkWorksOnce,

@@ -150,3 +150,73 @@ async fn picks_follow_their_values_through_an_edit_of_the_text() {
     let plan = author.follow("/write", &form("a.example.org\r\nb.example.org")).await;
     assert!(plan.contains("<bdi>Heron</bdi> goes to"), "{plan}");
 }
+
+/// The hidden fields of a page that have one of these names.
+fn read_hidden_fields(page: &str, names: &[&'static str]) -> Vec<(&'static str, String)> {
+    let mut fields = Vec::new();
+    for name in names {
+        let start = format!(r#"type="hidden" name="{name}" value=""#);
+        let values = page.split(&start).skip(1).map(|rest| rest.split('"').next().unwrap().replace("&#38;", "&"));
+        fields.extend(values.map(|value| (*name, value)));
+    }
+    fields
+}
+
+async fn submit_editor(author: &Browser, page: &str, typed: &[(&str, &str)]) -> String {
+    let hidden = read_hidden_fields(page, &["draft", "correct", "version", "opened", "has_options", "to", "hold"]);
+    let hidden = hidden.iter().map(|(name, value)| (*name, value.as_str()));
+    author.submit("/write", &Vec::from_iter(hidden.chain([("action", "plan")]).chain(typed.iter().copied()))).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_options_of_a_plan_survive_edit_and_its_text_survives_undo() {
+    let bench = Bench::start().await;
+    let author = bench.person(&[Publishes]).await;
+    bench.publish(event(1, "amber", &[""]), 0).await;
+    let editor = author.follow("/write", &[("correct", &uuid(1))]).await;
+    let address = format!("/write?draft={}", read_input(&editor, "draft"));
+    let typed = [("title", "Corrected"), ("label", "amber")];
+    let first = submit_editor(&author, &editor, &typed).await;
+    author.submit(&first, &[("action", "plan"), ("to", "ee.hub.example"), ("hold", "300")]).await;
+
+    let plan = submit_editor(&author, &author.get(&address).await.text(), &typed).await;
+    let page = author.get(&plan).await.text();
+    assert!(page.contains(r#"value="ee.hub.example" checked"#) && page.contains(r#"value="300" selected"#), "{page}");
+
+    let digest = author.digest(&plan).await;
+    let press = [("action", "release"), ("digest", &digest), ("once", "1")];
+    let held = author.submit(&plan, &press).await;
+    assert_eq!(author.submit(&plan, &press).await, held);
+    assert!(!author.get(&address).await.text().contains("Corrected"));
+    assert!(author.follow(&held, &[("action", "reject")]).await.contains(r#"value="Corrected""#));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stale_correction_takes_the_change_of_a_colleague() {
+    let bench = Bench::start().await;
+    let (author, colleague) = (bench.person(&[Publishes]).await, bench.person(&[Publishes]).await);
+    bench.publish(event(1, "green", &[""]), 0).await;
+    let mine = author.follow("/write", &[("correct", &uuid(1))]).await;
+    let theirs = colleague.follow("/write", &[("correct", &uuid(1))]).await;
+    let changed = [("title", "Campaign"), ("label", "green"), ("description", "From a colleague")];
+    release(&colleague, &submit_editor(&colleague, &theirs, &changed).await).await;
+
+    let refused = submit_editor(&author, &mine, &[("title", "Mine"), ("label", "green")]).await;
+    let page = author.get(&refused).await.text();
+    for expected in ["since you opened it: description", "From a colleague</textarea>", r#"value="Mine""#] {
+        assert!(page.contains(expected), "{expected}: {page}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_case_names_only_the_hubs_of_its_plan() {
+    let bench = Bench::start().await;
+    let author = bench.person(&[Publishes]).await;
+    let case = [("title", "Heron"), ("label", "green"), ("to", "LU"), ("to", "EE")];
+    let first = author.submit("/cases/new", &case).await;
+    let plan = author.submit(&first, &[("action", "plan"), ("to", "ee.hub.example")]).await;
+
+    let object = release(&author, &plan).await;
+    let page = author.get(author.get(&object).await.header("location")).await.text();
+    assert!(page.contains("<dt>Who can read it</dt><dd><b>Austria, Estonia</b>"), "{page}");
+}
