@@ -169,7 +169,11 @@ fn register_queue_gauges(registry: &mut Registry, figures: &HubMetricsSnapshot) 
         "New values that stay out of the block lists until an operator decides, because their source grew suddenly",
         figures.blocklist_waiting,
     );
-    gauge("publishes_on_hold", "Publishes on hold; counting stops at 10,000", figures.holds);
+    gauge(
+        "publishes_on_hold",
+        "Objects that wait for a hold window, an embargo or the start-up check",
+        figures.review.held,
+    );
 
     // Withdrawals, by which an owner takes an object back from the hubs that have it.
     gauge(
@@ -395,8 +399,13 @@ mod tests {
             envelope_bytes: 4_096,
             json_parsed_bytes: 1_087,
             not_taken: [("fork", 2), ("policy", 0)].into(),
-            review: ReviewBacklog { received: 1, own: 2, overdue: 1, oldest: Some(UnixSeconds(1_790_000_000)) },
-            holds: 1,
+            review: ReviewBacklog {
+                received: 1,
+                own: 2,
+                held: 1,
+                overdue: 1,
+                oldest: Some(UnixSeconds(1_790_000_000)),
+            },
             blocklist_waiting: 12_000,
             refused: [("bad-signature".to_owned(), 5)].into(),
             disk_trouble: Some("full"),

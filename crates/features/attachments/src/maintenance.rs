@@ -165,8 +165,8 @@ impl AttachmentMaintenance {
         let AttachmentContext { directory, publisher, .. } = &*self.context;
 
         // A publication that waits to be sent has no manifest in the catalogue yet.
-        let holds = publisher.list_held_publishes()?.into_iter().flat_map(|(_, held)| held.objects);
-        let on_hold = BTreeSet::from_iter(holds.map(|(id, _)| id));
+        let on_hold =
+            BTreeSet::from_iter(publisher.review().list_unsent()?.into_iter().map(|(_, waiting)| waiting.uuid));
 
         let mut orphans = BTreeSet::new();
         for item in directory.list_entries()? {

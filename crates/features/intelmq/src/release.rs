@@ -198,8 +198,7 @@ impl SpoolPublisher {
     /// Whether the batch was already published, which happens if the hub stopped before removing it.
     fn is_published_or_held(&self, seal: &SealedEventBatch) -> Result<bool, ServiceError> {
         let publisher = &self.context.publisher;
-        let held = publisher.list_held_publishes().map_err(ServiceError::internal)?;
-        let is_held = held.iter().any(|(_, held)| held.objects.iter().any(|(uuid, _)| *uuid == seal.uuid));
+        let is_held = publisher.review().find_unsent(&seal.uuid)?.is_some();
         Ok(seal.is_delivered || is_held || !publisher.list_known_versions(&seal.uuid)?.is_empty())
     }
 

@@ -3,6 +3,7 @@
 //! A row marks each repair as done. It is written last, so an interrupted repair runs again, and so does one that a restored backup
 //! lacks. The layout of the database is migrated before these, when the store is opened.
 
+pub(crate) mod holds;
 pub(crate) mod refusals;
 
 use std::collections::BTreeMap;
@@ -22,12 +23,16 @@ use crate::tables::{self, Table};
 use crate::withdrawal::Withdrawals;
 
 /// Add a new repair at the end.
-const MIGRATIONS: [Migration; 5] = [
+const MIGRATIONS: [Migration; 6] = [
     Migration { marker: Table::LogSizesAtUpgrade, repair: Repair::AtStart(record_log_sizes) },
     Migration { marker: Table::SuppressionsBackfilled, repair: Repair::AtStart(suppress_withdrawn_copies) },
     Migration { marker: Table::CascadeRewound, repair: Repair::AtStart(rewind_cascade) },
     Migration { marker: Table::FalsePositivesBackfilled, repair: Repair::InBackground(store_false_positive_values) },
     Migration { marker: Table::RefusalsRevisited, repair: Repair::InBackground(requeue_refusals) },
+    Migration {
+        marker: Table::HoldsMoved,
+        repair: Repair::AtStart(|migrator| holds::move_to_waiting_room(&migrator.publisher)),
+    },
 ];
 
 struct Migration {

@@ -18,13 +18,13 @@ use cresset_protocol::object::view::ViewError;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-use super::limits::{DELIVERY_BYTES_MAX, HOLDS_MAX};
+use super::limits::DELIVERY_BYTES_MAX;
 use crate::error::{ErrorKind, ServiceError};
 use crate::inputs::INPUTS_MAX;
 use crate::log::audiences::AudienceError;
 use crate::log::halt::ReleaseHaltReason;
 use crate::policy::PolicyError;
-use crate::review::OpenCaseError;
+use crate::review::{WAITING_MAX, WAITING_PER_SOURCE_MAX};
 use crate::suppression::SuppressionCause;
 
 /// Why nothing was published.
@@ -90,8 +90,10 @@ pub enum PublishError {
     PlanFile(#[from] PlanFileError),
     /// The plan is out of date.
     Changed(StalePlanError),
-    /// Too many publishes are on hold.
-    HoldsFull,
+    /// Too many objects wait.
+    RoomFull,
+    /// A machine has sent a version again that a person has rejected.
+    Rejected { uuid: String, version: ObjectVersion },
     /// The log writer rejected the previous object.
     WriterStuck,
     /// The required policy is not in force.
@@ -173,8 +175,7 @@ impl Diagnostic for PublishError {
             ),
             Self::SecondPerson { fault, rules } => Problem::hinted(
                 format!("{fault} ({})", rules.join("; ")),
-                "`cresset publish FILE --dry-run --plan-out PLAN`, then somebody else runs \
-                 `cresset review plan approve PLAN FILE`, then `cresset publish --plan PLAN FILE`",
+                "publish it as a document, which then waits for approval in `cresset inbox`",
             ),
             Self::Incomplete(what) => Problem::hinted(
                 format!("it lacks {what}"),
@@ -183,9 +184,15 @@ impl Diagnostic for PublishError {
             Self::Changed(changed) => {
                 Problem::hinted(changed, "nothing was released; plan it again with --dry-run --plan-out")
             }
-            Self::HoldsFull => Problem::hinted(
-                format!("{HOLDS_MAX} publishes are on hold already"),
-                "`cresset review waiting` lists them; --hold 0 publishes at once",
+            Self::RoomFull => Problem::hinted(
+                format!(
+                    "no more objects can wait: the limit is {WAITING_MAX}, and {WAITING_PER_SOURCE_MAX} of one source"
+                ),
+                "answer what `cresset inbox` lists, and publish again",
+            ),
+            Self::Rejected { uuid, version } => Problem::hinted(
+                format!("an operator has rejected version {version} of object `{uuid}`"),
+                "save it again at its source, so that it gets the next version",
             ),
             Self::WriterStuck => Problem::hinted(
                 "the log is not accepting entries at the moment",
@@ -298,18 +305,9 @@ impl From<PublishError> for ServiceError {
             PublishError::Intake(fault) => Self::usage_error(fault.to_string()).with_hint(fault.hint),
             PublishError::Parse(ParseError::Json(fault)) => Self::usage_error(format!("invalid JSON: {fault}")),
             // Gateways must not report transient errors as an invalid document.
-            PublishError::HoldsFull => Self::with_hint_in_message(ErrorKind::Busy, &error),
+            PublishError::RoomFull => Self::with_hint_in_message(ErrorKind::Busy, &error),
             _ if error.is_transient() => Self::with_hint_in_message(ErrorKind::Busy, &error),
             _ => Self::with_hint_in_message(ErrorKind::Invalid, &error),
-        }
-    }
-}
-
-impl From<OpenCaseError> for PublishError {
-    fn from(error: OpenCaseError) -> Self {
-        match error {
-            OpenCaseError::Parse(error) => Self::Parse(error),
-            OpenCaseError::Store(error) => Self::Store(error),
         }
     }
 }

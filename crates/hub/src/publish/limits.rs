@@ -2,6 +2,4 @@
 
 pub(crate) const HOLD_SECONDS_MAX: u64 = 7 * 86_400;
 
-pub(crate) const HOLDS_MAX: usize = 1_000;
-
 pub(super) const DELIVERY_BYTES_MAX: u64 = 16 << 20;

@@ -1,7 +1,7 @@
 //! Publishing: a document is parsed into units, policy plans who gets which, and each per-recipient view is encrypted and logged.
 //!
-//! A document enters through `api`. `release` then takes it through `intake`, `plan`, and either `hold` or `supersede`
-//! and `commit`. `revise` starts the same way from a stored object.
+//! A document enters through `api`. `release` then takes it through `intake` and `plan`, and either lets it wait, or goes on
+//! to `supersede` and `commit`. `revise` starts the same way from a stored object.
 //!
 //! Start reading at `release/dispatch.rs`, which lists the steps and what each of them refuses.
 
@@ -11,7 +11,6 @@ pub(crate) mod commit;
 pub(crate) mod derived;
 pub(crate) mod erasure;
 mod error;
-pub mod hold;
 pub mod intake;
 mod limits;
 mod locks;
@@ -27,6 +26,7 @@ pub(crate) mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use cresset_interop::{Format, ParsedObject, Warning};
@@ -54,9 +54,9 @@ use crate::log::LocalLog;
 use crate::membership::Membership;
 use crate::membership::first_contact::FirstContactCheck;
 use crate::policy::PolicyService;
-use crate::review::ReviewQueue;
 use crate::review::quality::QualityChecks;
 use crate::review::quality::report::QualityFindings;
+use crate::review::{Cause, ReviewQueue};
 use crate::suppression::{SuppressionMatch, SuppressionService};
 
 pub use self::intake::parsing::{parse_and_mark_single_object, parse_single_object_with_warnings};
@@ -69,15 +69,13 @@ pub use api::gateways::KnownVersion;
 pub use api::owners::OwnershipClaim;
 pub use api::{feed, file, submit};
 pub use commit::execute::execute_plans;
-pub(crate) use commit::prepare::{check_quality, check_second_person_approval};
+pub(crate) use commit::prepare::check_quality;
 pub use derived::may_quote;
 pub use error::{InputError, InputErrorKind, PublishError};
-pub use hold::embargo;
 pub use locks::{ObjectLockGuard, ObjectLocks};
 pub(crate) use plan::saved_plan::build_plan_file;
-pub use release::{report, unconfirmed};
+pub use release::{report, unconfirmed, waiting};
 pub use revise::republish::MarkingAnswers;
-pub(crate) use supersede::restriction::attach_supersession_preview;
 pub use versions::history;
 
 /// An imported view, which this hub stores and redacts for other hubs. Its share contains the origin proof.
@@ -124,12 +122,12 @@ pub struct ReleaseObstacle {
     pub stated: Option<Tlp>,
 }
 
-/// State shared by the release task and cancellation.
-#[derive(Debug, Default)]
-pub struct HoldCoordinator {
-    /// Held during a release, which then cannot be cancelled.
-    release_lock: Mutex<()>,
-    /// Notified when a publish is put on hold.
+/// Orders the decisions about what waits.
+#[derive(Default)]
+struct RoomCoordinator {
+    /// Held from the decision on an object until its entries are up to date.
+    locks: ObjectLocks,
+    /// Notified when something is added that leaves by itself.
     changed: Notify,
 }
 
@@ -157,8 +155,9 @@ pub struct Publisher {
     /// Values that must not be blocked.
     benign: Arc<BenignValueService>,
     secrets: PublishSecrets,
-    /// Publishes on hold.
-    holds: HoldCoordinator,
+    room: RoomCoordinator,
+    /// How long a publish waits for the start-up check, before it goes to the waiting room.
+    signing_wait: Duration,
     /// `[publish.retention]`.
     retention_classes: BTreeMap<String, RetentionPeriod>,
     /// Objects that are being published right now.
@@ -189,6 +188,7 @@ pub(crate) struct PublisherParts {
     pub(crate) checks: QualityChecks,
     pub(crate) benign: Arc<BenignValueService>,
     pub(crate) secrets: PublishSecrets,
+    pub(crate) signing_wait: Duration,
     pub(crate) retention_classes: BTreeMap<String, RetentionPeriod>,
 }
 
@@ -210,10 +210,11 @@ impl Publisher {
             checks: parts.checks,
             benign: parts.benign,
             secrets: parts.secrets,
+            signing_wait: parts.signing_wait,
             retention_classes: parts.retention_classes,
 
             // Locks, signals and caches start empty.
-            holds: Default::default(),
+            room: Default::default(),
             outbox_indexes: Default::default(),
             under_way: Default::default(),
             superseding: Default::default(),
@@ -311,26 +312,27 @@ pub struct PlannedPublish {
     /// Set if the object must be rejected because it contains erased or withdrawn content.
     pub(crate) suppressed: Option<SuppressionMatch>,
     pub(crate) derivation: Derivation,
+    /// Why none of it leaves now.
+    pub causes: Vec<Cause>,
+    /// Whether it is an edition of a feed.
+    pub(crate) is_edition: bool,
     /// For a release of history: its record, and the key under which the catalog finds it.
     pub(crate) history: Option<Box<(HistoryRecord, PublishKey)>>,
     /// Whether to store it locally even if nothing is released and no earlier version is stored.
     pub store_unreleased: bool,
     /// Whether it is stored for its author and this hub's own people only.
     pub is_kept: bool,
-    /// Hubs that hold an earlier version and get nothing of this one. Known after `attach_supersession_preview` or
-    /// [`execute_plans`].
+    /// Hubs that hold an earlier version and get nothing of this one. Known once it is rehearsed or executed.
     pub earlier_holders: Vec<EarlierVersionHolders>,
     /// A restore has lost the record of who got an earlier release. Known together with `earlier_holders`.
     pub(crate) has_unknown_holders: bool,
     /// Hubs that have more of this same version than the plan gives them. Known together with `earlier_holders`.
     pub(crate) remaining_holders: BTreeSet<HubId>,
-    /// The earlier views that end whether or not this version arrives. Known after `attach_supersession_preview` or
-    /// [`execute_plans`].
+    /// The earlier views that end whether or not this version arrives. Known once it is rehearsed or executed.
     pub(crate) superseded: Option<Box<SupersededViews>>,
     /// Set if it has a direct view whose openings could not be journaled.
     pub(crate) has_unjournaled_openings: bool,
-    /// Whether executing it stores the version or sends a notice, although no hub gets it. Known after
-    /// `attach_supersession_preview`.
+    /// Whether executing it stores the version or sends a notice, although no hub gets it. Known once it is rehearsed.
     pub(crate) is_kept_here: bool,
 }
 

@@ -85,6 +85,9 @@ pub struct PublishQuery {
     pub policy_bytes: Option<u64>,
     /// With `dry_run`: also give the plan as a file.
     pub plan_out: bool,
+    /// With `plan_out`: the plan also waits in the inbox, as it does unless it is a preview. No request can set it.
+    #[serde(skip)]
+    pub saves_plan: bool,
     /// The body starts with a plan file of this many bytes. Exactly that plan is released, or nothing.
     pub plan_bytes: Option<u64>,
 }

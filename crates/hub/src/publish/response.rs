@@ -22,6 +22,32 @@ pub struct PublishResponse {
     pub hold: Option<HoldResponse>,
 }
 
+impl PublishResponse {
+    /// Whether an object waits as a whole, for a time, an approval or a signature, and not just for the answer to a question.
+    pub fn is_unsent(&self) -> bool {
+        let mut causes = self.objects.iter().flat_map(|object| &object.causes);
+        self.hold.is_some() || causes.any(|cause| !cause.starts_with("question:"))
+    }
+}
+
+crate::states! {
+    /// What became of an object.
+    #[derive(Default)]
+    Outcome {
+        /// It is stored, and at least one other hub gets a part of it.
+        Shared = "shared",
+        /// None of it has left, and it is in the inbox.
+        Waiting = "waiting",
+        /// It is stored at this hub only.
+        Kept = "kept",
+        /// This hub has done the same with it before.
+        #[default]
+        Unchanged = "unchanged",
+        /// Nothing was stored.
+        Refused = "refused",
+    }
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EncodedPlanFile {
     /// Hexadecimal digest.
@@ -56,6 +82,15 @@ pub struct PublishedObject {
     /// Hyphenated UUID.
     pub uuid: String,
     pub version: u64,
+    /// What became of it, or would in place of this dry run.
+    #[serde(default)]
+    pub outcome: Outcome,
+    /// Why it waits, or a part of it: the names of its groups in the inbox.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<String>,
+    /// Its number in the inbox, whose id is `review-NUMBER`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<u64>,
     pub units: usize,
     /// What each other hub gets.
     pub hubs: Vec<HubRelease>,
@@ -104,6 +139,10 @@ pub struct PublishedObject {
 }
 
 impl PublishedObject {
+    pub(crate) fn into_refused(self, error: &impl ToString) -> Self {
+        Self { outcome: Outcome::Refused, refused: Some(error.to_string()), queued: Vec::new(), ..self }
+    }
+
     /// Whether publishing the object of this dry run would release or store anything.
     pub fn would_release_or_store(&self) -> bool {
         self.hubs.iter().any(|hub| !hub.released.is_empty())

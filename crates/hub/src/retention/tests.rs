@@ -6,9 +6,9 @@ use serde_json::{Value, json};
 use super::*;
 use crate::catalog::CurrentVersion;
 use crate::config::RetentionPeriod;
-use crate::publish::hold::queue;
 use crate::publish::request::PublishQuery;
 use crate::publish::versions::history::PublishedVersion;
+use crate::publish::waiting;
 use crate::startup::fixture::TestHub;
 use crate::tables::Table;
 use crate::text::format_utc_time;
@@ -62,7 +62,7 @@ async fn a_publisher_sets_the_time_by_option_tag_or_class() {
 
     // Neither the hold window nor a second release starts the period again.
     hub.pass(60);
-    cresset_tasks::block_in_place(|| queue::release_due_held_publishes(&hub.services.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| waiting::release_due(&hub.services.publisher)).unwrap();
     publish(&hub, &event(2, 10, "x"), PublishQuery { to: Some("LU".into()), ..with_class("3d") }).await.unwrap();
     for (number, seconds) in [(1, 500), (2, 3 * SECONDS_PER_DAY), (3, SECONDS_PER_DAY), (4, SECONDS_PER_DAY)] {
         let times: BTreeSet<_> = records(&hub, number).iter().map(|record| record.retain_until).collect();

@@ -15,7 +15,7 @@ use thiserror::Error;
 
 use super::feed_answers::EditionAnswers;
 use super::remembered::{RememberedAnswer, RememberedAnswers};
-use super::{LocalReviewCase, ReviewQueue};
+use super::{ReviewQueue, Waiting};
 use crate::catalog::VERSION_STEP;
 use crate::catalog::ownership::load_accepted_versions;
 use crate::error::ServiceError;
@@ -59,7 +59,7 @@ pub fn unresolved_restriction_fingerprints(parsed: &ParsedObject) -> &[Fingerpri
 pub fn apply_answer(
     queue: &ReviewQueue,
     format: &dyn Format,
-    case: &LocalReviewCase,
+    case: &Waiting,
     (native, parsed): (&[u8], &ParsedObject),
     answer: &ReviewerAnswer,
 ) -> Result<AppliedAnswer, ServiceError> {
@@ -97,7 +97,7 @@ pub fn apply_answer(
 /// for the hub to remember. Returns the new document, or `None` if it is unchanged.
 fn correct_document(
     format: &dyn Format,
-    case: &LocalReviewCase,
+    case: &Waiting,
     native: &[u8],
     parsed: &ParsedObject,
     answer: &ReviewerAnswer,
@@ -134,7 +134,7 @@ fn correct_document(
 /// Keeps an answer for the next editions of a feed. Returns whether it will hold for them.
 fn keep_for_next_editions(
     answers: &mut EditionAnswers,
-    case: &LocalReviewCase,
+    case: &Waiting,
     (native, object): (&[u8], &CtiObject),
     answer: &ReviewerAnswer,
 ) -> bool {

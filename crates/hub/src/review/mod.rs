@@ -1,15 +1,15 @@
-//! The review queue: held objects from other hubs, and local units that need a label or identifier role. Each case has a deadline.
+//! The review queue: held objects from other hubs, and the waiting room of this hub's own objects.
 
 mod answer;
 mod feed_answers;
-mod local_case;
 pub mod not_accepted;
-mod own;
 pub mod quality;
 mod remembered;
 mod report;
+mod room;
+mod waiting;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cresset_protocol::codec::{self, CodecError};
@@ -24,13 +24,14 @@ use crate::log::LocalLog;
 use crate::review::not_accepted::NotAcceptedReason;
 
 pub use answer::{AnswerError, AppliedAnswer, ReviewerAnswer, apply_answer, unresolved_restriction_fingerprints};
-pub use local_case::LocalReviewCase;
-pub use own::{OpenCaseError, ReviewCandidate, mark_reviewed, open_review_cases};
-pub(crate) use own::{ResolvedCases, find_open_case_number, is_reviewed};
 pub use remembered::RememberedAnswers;
 pub use report::{HeldByRule, SourceBacklog, summarise_by_source};
+pub use room::{Numbered, WAITING_MAX, WAITING_PER_SOURCE_MAX, mark_reviewed};
+pub(crate) use room::{RESTORED, is_reviewed, stop_restored_entries};
+pub(crate) use waiting::DISTRIBUTION;
+pub use waiting::{Cause, RuleQuestion, Waiting};
 
-const CASES_MAX: usize = 10_000;
+const CASES_MAX: usize = 250_000;
 /// The most cases from one log, so that no hub can fill another's queue.
 pub const CASES_PER_LOG_MAX: usize = 500;
 const CASE_BYTES_MAX: usize = 16 << 20;
@@ -44,16 +45,27 @@ pub struct ReviewQueue {
     pub config: ReviewConfig,
     /// Drafts of gateway accounts.
     pub drafts: Arc<dyn GatewayDrafts>,
+    pub(crate) index: parking_lot::Mutex<Option<WaitingIndex>>,
+}
+
+/// The numbers of the entries about this hub's own objects.
+#[derive(Default)]
+pub(crate) struct WaitingIndex {
+    numbers: BTreeMap<ObjectUuid, BTreeSet<QueueNumber>>,
+    by_source: BTreeMap<String, BTreeSet<QueueNumber>>,
+    /// Those that leave by themselves, and when.
+    times: BTreeMap<QueueNumber, UnixSeconds>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[expect(clippy::large_enum_variant, reason = "most entries are the large ones")]
 pub enum ReviewQueueCase {
     /// Another hub's object.
     #[n(0)]
     Received(#[n(0)] ReceivedCase),
     /// A local object.
     #[n(1)]
-    Own(#[n(0)] LocalReviewCase),
+    Own(#[n(0)] Waiting),
 }
 
 /// Another hub's object, stored and not served.
@@ -131,6 +143,8 @@ pub struct ReviewBacklog {
     pub received: u64,
     /// Local objects.
     pub own: u64,
+    /// Local objects that leave by themselves, or were meant to.
+    pub held: u64,
     /// Overdue cases of both kinds.
     pub overdue: u64,
     /// When the oldest case was opened.
@@ -144,6 +158,10 @@ pub fn count_backlog(queue: &ReviewQueue) -> Result<ReviewBacklog, StoreError> {
     for (_, case) in load_cases(queue)? {
         match case {
             ReviewQueueCase::Received(_) => backlog.received += 1,
+            ReviewQueueCase::Own(ref waiting) if waiting.leaves_at().is_some() || waiting.held_until().is_some() => {
+                backlog.held += 1;
+                continue;
+            }
             ReviewQueueCase::Own(_) => backlog.own += 1,
         }
         if case_deadline(queue, &case) <= now {

@@ -5,14 +5,14 @@ use std::fmt::Write as _;
 
 use serde::{Deserialize, Serialize};
 
-use super::LocalReviewCase;
+use super::Waiting;
 
 /// Objects that a request lists; the others are counted.
 const OBJECTS_LISTED: usize = 50;
 
 /// One report per source, the one with most units first.
-pub fn summarise_by_source(cases: &[LocalReviewCase]) -> Vec<SourceBacklog> {
-    let mut sources: BTreeMap<&str, Vec<&LocalReviewCase>> = BTreeMap::new();
+pub fn summarise_by_source(cases: &[Waiting]) -> Vec<SourceBacklog> {
+    let mut sources: BTreeMap<&str, Vec<&Waiting>> = BTreeMap::new();
     cases.iter().for_each(|case| sources.entry(&case.source).or_default().push(case));
     let mut reports: Vec<SourceBacklog> =
         sources.into_iter().map(|(source, cases)| summarise_source(source, &cases)).collect();
@@ -20,7 +20,7 @@ pub fn summarise_by_source(cases: &[LocalReviewCase]) -> Vec<SourceBacklog> {
     reports
 }
 
-fn summarise_source(source: &str, cases: &[&LocalReviewCase]) -> SourceBacklog {
+fn summarise_source(source: &str, cases: &[&Waiting]) -> SourceBacklog {
     let mut rules: BTreeMap<&str, HeldByRule> = BTreeMap::new();
     for question in cases.iter().flat_map(|case| &case.questions) {
         let rule = rules.entry(&question.rule).or_insert_with(|| HeldByRule {
@@ -44,7 +44,7 @@ fn summarise_source(source: &str, cases: &[&LocalReviewCase]) -> SourceBacklog {
 }
 
 /// Writes a letter that asks a source organisation to label its held objects.
-fn format_label_request(source: &str, cases: &[&LocalReviewCase]) -> String {
+fn format_label_request(source: &str, cases: &[&Waiting]) -> String {
     let mut text = format!("Subject: please label {} of your objects\n\n", cases.len());
     let affiliation = if source.is_empty() { String::new() } else { format!(" of {source}") };
     let _ = writeln!(text, "Dear colleagues{affiliation},\n");
@@ -114,13 +114,13 @@ mod tests {
     use crate::order::PublishParameters;
     use crate::review::local_case::RuleQuestion;
 
-    fn case(n: u8, source: &str, units: &[u32]) -> LocalReviewCase {
+    fn case(n: u8, source: &str, units: &[u32]) -> Waiting {
         let question = RuleQuestion {
             rule: "unlabelled-not-addressed".into(),
             words: "no TLP stated".into(),
             units: units.to_vec(),
         };
-        LocalReviewCase {
+        Waiting {
             uuid: ObjectUuid([n; 16]),
             version: ObjectVersion(1),
             title: format!("Beacon {n}"),
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn a_long_request_says_how_many_more() {
-        let cases: Vec<LocalReviewCase> = (0..60).map(|n| case(n, "", &[0])).collect();
+        let cases: Vec<Waiting> = (0..60).map(|n| case(n, "", &[0])).collect();
         let request = &summarise_by_source(&cases)[0].request;
         assert!(request.contains("and 10 more") && request.contains("Dear colleagues,"), "{request}");
     }

@@ -16,7 +16,7 @@ use crate::lifecycle::{leaving, own_envelopes, pull, rebuild, renewal, repair, r
 use crate::log::{LocalLog, audiences};
 use crate::migrate::Migrator;
 use crate::missed::MissedUpdateService;
-use crate::publish::hold::{embargo, queue};
+use crate::publish::waiting;
 use crate::retention::RetentionService;
 use crate::sites::SiteDeclarationService;
 use crate::subject::DataSubjectService;
@@ -36,7 +36,7 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
     let relay_bytes = config.storage.relay_bytes;
     jobs.spawn("housekeeping", log, move |log, job| prune_keys_and_envelopes_periodically(log, relay_bytes, job));
     jobs.spawn("policy", policy, move |policy, job| policy::keep_policy_current(policy, peers.clone(), job));
-    jobs.spawn("holds", publisher, queue::run_hold_releases);
+    jobs.spawn("holds", publisher, waiting::run_timed_releases);
 
     // The activity record.
     jobs.spawn("activity record", &log.activity, ActivityLog::flush_periodically);
@@ -57,7 +57,6 @@ pub(super) fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config
 
     // Publishing without a request.
     jobs.spawn("related objects", publisher, crate::publish::revise::republish::run_marking_propagation);
-    jobs.spawn("embargoes", publisher, embargo::run_embargo_releases);
     jobs.spawn("sightings", sightings, sightings::run_forwarding_loop);
     jobs.spawn("declared sites", &services.sites, SiteDeclarationService::reload_on_changes);
     jobs.spawn("own sites", &services.sites, SiteDeclarationService::resend_on_changes);

@@ -22,8 +22,8 @@ use crate::access::{
     AccessService, AccountId, CarriedMarkings, DefaultPap, OutputTarget, Principal, Query, Reader, SearchTerm,
 };
 use crate::ingest::IngestOutcome;
-use crate::publish::hold::queue;
 use crate::publish::request::PublishQuery;
+use crate::publish::waiting;
 use bulletin::{Bulletin, MEDIA_TYPE};
 
 const ID: &str = "7d0c1b52-3f0e-4b8b-9d5e-000000000000";
@@ -54,8 +54,8 @@ async fn publish(hub: &TestHub, document: &Value) {
     let query = PublishQuery { media_type: Some(MEDIA_TYPE.to_owned()), hold_s: Some(60), ..PublishQuery::default() };
     publisher.publish(Some(1_001), document.to_string().into_bytes(), query).await.unwrap();
     hub.pass(60);
-    cresset_tasks::block_in_place(|| queue::release_due_held_publishes(publisher)).unwrap();
-    let held = queue::list(publisher).unwrap();
+    cresset_tasks::block_in_place(|| waiting::release_due(publisher)).unwrap();
+    let held = publisher.review().list_unsent().unwrap();
     assert!(held.is_empty(), "{held:?}");
 }
 

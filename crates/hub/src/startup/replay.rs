@@ -12,7 +12,6 @@ use crate::config::HubConfig;
 use crate::jobs::Job;
 use crate::lifecycle::rebuild;
 use crate::log::erasures;
-use crate::publish::hold::queue;
 use crate::state::data_dir::DataDir;
 use crate::state::folder::StateDirectory;
 use crate::state::journal::Journal;
@@ -57,7 +56,8 @@ pub(super) fn reapply_withdrawals_and_erasures(services: &HubServices) -> Result
 
 /// Stops the publishes on hold and ends the console's sessions, because either may have been ended after the backup.
 pub(super) fn end_holds_and_sessions(store: &Store) -> Result<(), StoreError> {
-    queue::stop_restored_holds(store)?;
+    crate::review::stop_restored_entries(store)?;
+    crate::migrate::holds::stop_restored_holds(store)?;
 
     let sessions = Table::ConsoleSessions.open(store);
     sessions.commit_removals(sessions.list_names("")?)

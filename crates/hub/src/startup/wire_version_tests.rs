@@ -7,8 +7,8 @@ use serde_json::json;
 use super::HubServices;
 use super::fixture::replicate;
 use crate::catalog::CurrentVersion;
-use crate::publish::hold::release_due_held_publishes;
 use crate::publish::request::PublishQuery;
+use crate::publish::waiting::release_due;
 use crate::withdrawal::Class;
 use crate::withdrawal::tests::{self as withdrawals, event, id, two_hubs};
 
@@ -80,14 +80,14 @@ async fn under_an_old_wire_version_a_hub_serves_and_withdraws_and_new_releases_w
     let refusal = publish_event(owner, 4, 0).await.unwrap_err();
     assert!(refusal.contains("roster next --wire-version 3"), "{refusal}");
     hub.pass(60);
-    cresset_tasks::block_in_place(|| release_due_held_publishes(&owner.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| release_due(&owner.publisher)).unwrap();
     withdrawals::withdraw(owner, 1, Class::Error);
     withdrawals::replicate(owner, &peer);
     assert_eq!((list_served(owner), list_served(&peer)), (vec![2], vec![2]));
 
     // The held publish has waited.
     hub.set_wire_version(3, &[&peer]);
-    cresset_tasks::block_in_place(|| release_due_held_publishes(&owner.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| release_due(&owner.publisher)).unwrap();
     publish_event(owner, 4, 0).await.unwrap();
     withdrawals::replicate(owner, &peer);
     assert_eq!(list_served(&peer), [2, 3, 4]);

@@ -190,8 +190,14 @@ fn build_publisher(
     let first_contact = FirstContactCheck::new(log.membership.clone(), network.clone());
     let policy = Arc::new(PolicyService::open(log.clone(), config.policy.second_person)?);
     let catalog = Arc::new(Catalog::new(me, store.clone(), formats, log.jobs.clone()));
-    let review =
-        Arc::new(ReviewQueue { me, store: store.clone(), log: log.clone(), config: config.review.clone(), drafts });
+    let review = Arc::new(ReviewQueue {
+        me,
+        store: store.clone(),
+        log: log.clone(),
+        config: config.review.clone(),
+        drafts,
+        index: Default::default(),
+    });
 
     // Known harmless values, which are kept out of block lists.
     let benign = BenignValueService::open(log.clone(), catalog.clone(), checks.lists().clone(), &config.policy)?;
@@ -212,6 +218,7 @@ fn build_publisher(
         catalog,
         review,
         benign: Arc::new(benign),
+        signing_wait: std::time::Duration::from_secs(config.log.sign_wait_s),
         suppressions: Arc::new(suppressions),
         network,
         first_contact,

@@ -1,141 +1,64 @@
-//! Finds a value in what the hub keeps beside its objects: review cases, publishes on hold, and the sources of sightings.
+//! Finds a value in what the hub keeps beside its objects: the waiting room, and the sources of sightings.
 
-use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::schema::Schema;
-use cresset_provenance::StoreError;
-use cresset_provenance::queues::{Queue, QueueNumber};
-use zeroize::Zeroizing;
 
 use super::{SubjectDataItem, SubjectValueMatcher};
 use crate::catalog::ownership::load_own_versions;
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::erasure::{ErasureMethod, ValueEraser, matches_top_level_fields};
-use crate::publish::hold::queue::{self, HeldPublish};
-use crate::publish::revise::{requeue, revision};
-use crate::review::{self, LocalReviewCase, ReviewQueueCase};
+use crate::publish::revise::revision;
 use crate::sightings::{self, SightingReporter};
 
 /// A callback that receives each item containing the value, and returns whether to erase it.
 pub type SubjectItemVisitor<'a> = &'a mut dyn FnMut(SubjectDataItem) -> Result<bool, ServiceError>;
 
-/// Visits each publish on hold, review case and sighting that contains the value, and erases those that `visit`
+/// Visits each waiting object and sighting that contains the value, and erases those that `visit`
 /// selects.
 pub(super) fn search_and_erase_selected(
     publisher: &Publisher,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    search_and_redact_held_publishes(publisher, needle, visit)?;
-    search_and_redact_review_cases(publisher, needle, visit)?;
+    search_and_redact_waiting(publisher, needle, visit)?;
     search_and_delete_sightings(publisher, needle, visit)
 }
 
-/// Visits the publishes on hold that contain the value. A selected one is cancelled, and what is left of it is held instead.
-///
-/// A publish on hold is a document that waits to be sent. `needle` is the personal data to find, and `visit`
-/// selects a publish for erasure by returning `true`.
-fn search_and_redact_held_publishes(
+/// Visits the waiting objects that contain the value. Of a selected one, the rest waits in its place.
+fn search_and_redact_waiting(
     publisher: &Publisher,
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    let store = publisher.store();
-    for (number, held) in queue::list(publisher)? {
-        let packed = ignore_unreadable(store.queues.document(Queue::Hold, number))?;
-        let has_value = packed.is_some_and(|packed| needle.is_in_document(&packed));
-        if !has_value {
+    for entry in publisher.review().list_waiting()? {
+        let (number, waiting) = &entry;
+
+        // The value may be in the document, or only in the title of the entry.
+        let document = publisher.review().load_document(*number)?.filter(|document| needle.is_in_document(document));
+        if document.is_none() && !needle.is_in_text(&waiting.title) {
             continue;
         }
 
-        let rest = build_redacted_publish(publisher, number, &held, needle)?;
-
-        // Show the match to the caller, saying whether the rest would survive. So far nothing has changed.
-        let item = SubjectDataItem::new("publish on hold", number.0, held.objects.first().map(|(uuid, _)| uuid));
-        if visit(item.with_rest_kept(rest.is_some()))? {
-            // Queue the redacted document before cancelling, so that a failure loses nothing. The original cannot
-            // go out meanwhile, because the hub refuses erased values.
-            if let Some((plan, redacted)) = rest {
-                requeue::enqueue_replacement_for_held_document(publisher, &held, &plan, redacted)?;
+        // If the version is stored as an object, the erasure request decides whether its rest is republished.
+        let stored = load_own_versions(publisher.catalog(), &waiting.uuid)?.pop();
+        let rest = match document {
+            Some(document) if stored.is_none_or(|record| record.object.version < waiting.version) => {
+                redact_queued_document(publisher, waiting.order.media_type.as_deref(), &document, needle)
             }
-            queue::cancel(publisher, number)?;
-        }
-    }
-    Ok(())
-}
+            _ => None,
+        };
 
-/// The plan of a held publish, and its document without the value. `None` if nothing can be queued in its place.
-fn build_redacted_publish(
-    publisher: &Publisher,
-    number: QueueNumber,
-    held: &HeldPublish,
-    needle: &SubjectValueMatcher,
-) -> Result<Option<(PlanFile, Vec<u8>)>, ServiceError> {
-    let Some((plan, document)) = queue::load_plan_and_document(publisher, number)? else { return Ok(None) };
-
-    // A refused publish is not queued again, and an approval covers only the exact document.
-    if held.refused.is_some() || !held.approvers.is_empty() {
-        return Ok(None);
-    }
-
-    let redacted = redact_queued_document(publisher, plan.media_type.as_deref(), &document, needle);
-    Ok(redacted.map(|redacted| (plan, redacted)))
-}
-
-/// Visits the review cases of own objects that contain the value. A selected one is redacted, or else removed.
-///
-/// A review case is a document that waits for a person's approval. `needle` is the personal data to find, and
-/// `visit` selects a case for erasure by returning `true`.
-fn search_and_redact_review_cases(
-    publisher: &Publisher,
-    needle: &SubjectValueMatcher,
-    visit: SubjectItemVisitor<'_>,
-) -> Result<(), ServiceError> {
-    let store = publisher.store();
-    for (number, case) in review::load_cases(publisher.review())? {
-        // Other hubs' objects under review are stored like any object, so the main search covers them.
-        let ReviewQueueCase::Own(case) = case else { continue };
-
-        // The value may be in the waiting document, or only in the title of the case.
-        let document = ignore_unreadable(store.queues.document(Queue::Review, number))?
-            .filter(|document| needle.is_in_document(document));
-        if document.is_none() && !needle.is_in_text(&case.title) {
+        let kind = if waiting.causes.is_empty() { "review case" } else { "publish on hold" };
+        if !visit(SubjectDataItem::new(kind, number.0, Some(&waiting.uuid)).with_rest_kept(rest.is_some()))? {
             continue;
         }
-
-        let rest = build_redacted_case_document(publisher, &case, document, needle)?;
-
-        // Show the match to the caller, saying whether the rest would survive. So far nothing has changed.
-        let item = SubjectDataItem::new("review case", number.0, Some(&case.uuid));
-        let is_selected = visit(item.with_rest_kept(rest.is_some()))?;
-        if !is_selected {
-            continue;
-        }
-
         match rest {
-            Some(rest) => requeue::replace_review_case(publisher, number, &case, rest)?,
-            None => store.queues.remove(Queue::Review, &[number])?,
+            Some(rest) => publisher.replace_waiting_document(&entry, rest)?,
+            None => publisher.review().remove_waiting(&[entry])?,
         }
     }
     Ok(())
-}
-
-/// The document of a review case without the value. `None` if nothing can be queued in its place.
-fn build_redacted_case_document(
-    publisher: &Publisher,
-    case: &LocalReviewCase,
-    document: Option<Zeroizing<Vec<u8>>>,
-    needle: &SubjectValueMatcher,
-) -> Result<Option<Vec<u8>>, ServiceError> {
-    // If the version is already stored as an object, the erasure request decides whether its rest is republished.
-    let versions = load_own_versions(publisher.catalog(), &case.uuid)?;
-    if versions.iter().any(|record| record.object.version >= case.version) {
-        return Ok(None);
-    }
-
-    let Some(document) = document else { return Ok(None) };
-    Ok(redact_queued_document(publisher, case.order.media_type.as_deref(), &document, needle))
 }
 
 /// Visits the sightings whose source contains the value, and deletes the selected ones.
@@ -202,12 +125,4 @@ fn redact_object(
         }
     }
     None
-}
-
-/// Treats a document whose key is destroyed as absent.
-fn ignore_unreadable<T>(document: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
-    match document {
-        Err(error) if error.is_of_one_payload() => Ok(None),
-        document => document,
-    }
 }

@@ -446,9 +446,12 @@ async fn a_waiting_batch_loses_only_the_person() {
     assert_eq!(kept, [("publish on hold", true), ("review case", true)]);
     assert!(find(owner, "203.0.113.7").items.is_empty());
     assert_eq!(find(owner, "203.0.113.8").items.len(), 2);
-    let held = owner.publisher.list_held_publishes().unwrap();
+    let held = owner.publisher.review().list_unsent().unwrap();
     let cases = review::load_cases(&owner.review).unwrap();
-    assert_eq!((held.len(), held[0].1.hubs.len(), held[0].1.due.0 - owner.log.now().0, cases.len()), (1, 2, 600, 1));
+    assert_eq!(
+        (held.len(), held[0].1.hubs.len(), held[0].1.held_until().unwrap().0 - owner.log.now().0, cases.len()),
+        (1, 2, 600, 2)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -295,6 +295,7 @@ tables! {
     AssignedVersions: Hub("intake/version/"), OnlyIds, Rebuilt("the logs");
     /// Its replay shows that a restore undid a cancellation, so that the restored holds are stopped.
     CancelledHold: Hub("hold/last-cancelled"), OnlyIds, Journaled;
+    HoldsMoved: Hub("hold/moved"), OnlyIds, Redone;
     FalsePositives: Hub("private/false-positives/"), OnlyIds, Journaled;
     FeedColumns:
         Hub("intake/feed-columns/"),
@@ -309,7 +310,8 @@ tables! {
     MissedUpdates: Hub("missed/"), OnlyIds, Rebuilt("the change feed");
     /// Only an operator may send these.
     MissedUpdatesUnsent: Hub("missed/unsent/"), OnlyIds, Rebuilt("the change feed");
-    OpenReviews: Hub("review-open/"), OnlyIds, Redone;
+    /// Written up to 0.5.0, and no longer read.
+    OpenReviews: Hub("review-open/"), OnlyIds, Expendable;
     ReviewAnswers: Hub("review-answers/"), OnlyIds, Lost("a later version is reviewed again");
     ReviewedMarkings: Hub("stix/marking/"), OnlyIds, Lost("the marking is reviewed again");
     ReviewedVersions: Hub("review-settled/"), OnlyIds, Lost("the version is reviewed again");

@@ -5,8 +5,8 @@
 //! *class*, such as error or personal data, decides whether and when copies are destroyed (`destruction.rs`).
 //!
 //! # Steps
-//! 1. Check the reason, and that this hub has published one of the versions.
-//! 2. Cancel the publishes of these versions that are still on hold, with the other objects of the same documents.
+//! 1. Check the reason, and end all that waits of these versions.
+//! 2. Check that this hub has published one of them.
 //! 3. Lock the object and read its copies. For an imported object, record whether its sender may send it again.
 //! 4. Append an urgent leaf to the log for each view that is not withdrawn yet, and write the request to the journal.
 //! 5. Stop serving the local copies, and queue their destruction and the withdrawal of objects derived from them.
@@ -23,7 +23,7 @@
 //!
 //! # What is refused
 //! - A reason that is blank or too long.
-//! - An object of another hub, one that is only on hold, and one that was never published here.
+//! - An object of another hub, and one that was never published here.
 //! - A direct view whose private record (its opening) is lost. This stops the request before the local copies are hidden;
 //!   cancelled holds and leaves that are already logged stay.
 //! - A new withdrawal while the log cannot store leaves. A log that merely cannot sign accepts it, and signs later.
@@ -49,7 +49,6 @@ use crate::error::ServiceError;
 use crate::log::is_append_accepted;
 use crate::log::records::build_blinded_record;
 use crate::log::supersession::withdrawal_idempotency_key;
-use crate::publish::hold::queue;
 use crate::publish::versions::history::missing_release_record_error;
 use crate::tables::{self, Table, leaf_name};
 
@@ -147,7 +146,7 @@ impl Withdrawals {
     /// What [`Self::withdraw`] would cover. Changes nothing.
     pub fn preview_withdrawal(&self, uuid: &ObjectUuid) -> Result<LocalWithdrawalOutcome, ServiceError> {
         let records = self.publisher.catalog().load_own_copies(uuid)?;
-        if records.is_empty() {
+        if records.is_empty() && self.publisher.review().find_waiting(uuid)?.is_empty() {
             return Err(self.not_withdrawable_error(uuid)?);
         }
 
@@ -155,7 +154,7 @@ impl Withdrawals {
         Ok(LocalWithdrawalOutcome::from_scope(&records, views))
     }
 
-    /// Withdraws all versions of a local object and cancels its held publishes. Only a newer version can be published afterwards.
+    /// Withdraws all versions of a local object and ends all that waits of it. Only a newer version can be published afterwards.
     pub fn withdraw(&self, request: &LocalWithdrawalRequest) -> Result<LocalWithdrawalOutcome, ServiceError> {
         self.withdraw_up_to(request, ObjectVersion(u64::MAX))
     }
@@ -178,15 +177,21 @@ impl Withdrawals {
     ) -> Result<LocalWithdrawalOutcome, ServiceError> {
         check_reason(&request.reason)?;
 
+        // What still waits would otherwise go out after the withdrawal.
+        let ended = self.publisher.end_waiting(&request.uuid, last)?;
+
         // Only the owner can withdraw, and only what it has published.
         if self.own_copies_up_to(&request.uuid, last)?.is_empty() {
-            return Err(self.not_withdrawable_error(&request.uuid)?);
+            if ended.is_empty() {
+                return Err(self.not_withdrawable_error(&request.uuid)?);
+            }
+            self.log.activity.record_write(WriteAction::Withdrew, request.uuid);
+            return Ok(LocalWithdrawalOutcome {
+                versions: ended.len(),
+                is_signed: true,
+                ..LocalWithdrawalOutcome::from_scope(&[], Vec::new())
+            });
         }
-
-        // A publish that is still on hold would otherwise go out after the withdrawal.
-        queue::cancel_or_refuse_matching_holds(&self.publisher, |(uuid, version)| {
-            *uuid == request.uuid && *version <= last
-        })?;
 
         // With the lock, a concurrent release to a new member either ends before the views are read, or finds the object
         // withdrawn. The copies are read again, because a held publish may just have been released.
@@ -383,7 +388,7 @@ impl Withdrawals {
         self.hide_copies_and_open_cases(self.log.me, log_size, withdrawn)
     }
 
-    /// Explains why this hub has nothing to withdraw: the object is another hub's, still on hold, or unknown.
+    /// Explains why this hub has nothing to withdraw: the object is another hub's, or unknown.
     fn not_withdrawable_error(&self, uuid: &ObjectUuid) -> Result<ServiceError, ServiceError> {
         let id = uuid.hyphenated();
         if let Some(record) =
@@ -396,13 +401,8 @@ impl Withdrawals {
                 .with_hint("ask that hub; `cresset peer contacts` shows whom to call"));
         }
 
-        let holds = queue::list(&self.publisher)?;
-        Ok(match holds.iter().find(|(_, held)| held.objects.iter().any(|(held, _)| held == uuid)) {
-            Some((number, _)) => ServiceError::usage_error(format!("object {id} is on hold and has not been sent"))
-                .with_hint(format!("cancel it with `cresset publish undo {}`", number.0)),
-            None => ServiceError::not_found_with_message(format!("this hub has not published object {id}"))
-                .with_hint("`cresset list --from self` shows its objects; a publish that is still queued appears once it is logged"),
-        })
+        Ok(ServiceError::not_found_with_message(format!("this hub has not published object {id}"))
+            .with_hint("`cresset list --from self` shows its objects"))
     }
 }
 

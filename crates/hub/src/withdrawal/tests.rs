@@ -395,7 +395,7 @@ async fn no_public_leaf_points_at_a_destroyed_red_view() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_publish_on_hold_is_cancelled_or_else_stopped_with_a_reason() {
+async fn a_withdrawal_ends_all_that_waits_on_its_object_and_nothing_else() {
     let hub = TestHub::start(|_| ()).await;
     green(&hub, 1, 100).await;
     let next = || event(1, 200, "tlp:green", "tlp:green");
@@ -404,6 +404,11 @@ async fn a_publish_on_hold_is_cancelled_or_else_stopped_with_a_reason() {
         hub.services.publisher.publish(Some(1_001), document, query).await.unwrap();
     }
     withdraw(&hub.services, 1, Class::Error);
-    let held = crate::publish::hold::queue::list(&hub.services.publisher).unwrap();
-    assert!(matches!(held.as_slice(), [(_, batch)] if batch.objects.len() == 2 && batch.refused.is_some()), "{held:?}");
+    let held = hub.services.publisher.review().list_unsent().unwrap();
+    let [(_, other)] = held.as_slice() else { panic!("{held:?}") };
+    assert!(other.version.0 == 100 && other.leaves_at().is_some(), "{other:?}");
+
+    // This one has never been stored.
+    withdraw(&hub.services, 2, Class::PersonalData);
+    assert!(hub.services.review.list_waiting().unwrap().is_empty());
 }

@@ -11,7 +11,7 @@ use cresset_hub::activity::WriteAction;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::{PublishResponse, PublishedObject};
+use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::publish::submit::{PublishMode, ReleaseRequest};
 use cresset_hub::publish::{OwnershipClaim, PublishDocument, Publisher};
 use cresset_hub::startup::HubServices;
@@ -260,13 +260,11 @@ impl SubmissionQueue {
         }
 
         // Publish the document in the format in which it was submitted, whatever `query` says.
-        let is_stix = self.publisher.stores_format_without_recipients(&submission.media_type);
         let query = PublishQuery { media_type: Some(submission.media_type.clone()), ..query };
         let response = self.publisher.publish(operator, [plan, document].concat(), query).await?;
 
-        // Nothing was sent or scheduled for sending. That includes STIX that was merely stored here because no other
-        // hub may receive it. Keep the document queued, so that the operator can add a label or recipients.
-        if is_neither_held_nor_released(&response, is_stix) {
+        // It was merely stored. Keep the document queued, so that the operator can add a label or recipients.
+        if !response.is_unsent() && response.objects.iter().all(|object| object.not_released.is_some()) {
             return Ok((response, None));
         }
 
@@ -371,20 +369,13 @@ impl GatewayData for SubmissionQueue {
     }
 }
 
-/// Whether publishing has neither put the document on hold nor released any of its objects.
-fn is_neither_held_nor_released(response: &PublishResponse, is_stix: bool) -> bool {
-    let is_unreleased =
-        |object: &PublishedObject| object.release.is_none() || (is_stix && object.not_released.is_some());
-    response.hold.is_none() && response.objects.iter().all(is_unreleased)
-}
-
 /// Builds a publish request with no operator, and so no approvals. Content that no other hub may receive stays at this hub.
 pub fn build_unattended_release_request(
     native: impl Into<PublishDocument>,
     order: PublishParameters,
 ) -> ReleaseRequest {
     let terms = PublishMode::Order(order);
-    ReleaseRequest { native: native.into(), mode: terms, publisher: None, hold_s: None, store_unreleased: true }
+    ReleaseRequest { native: native.into(), mode: terms, publisher: None, hold_s: None }
 }
 
 fn check_quota<'a>(others: impl Iterator<Item = &'a Submission>, new: &'a Submission) -> Result<(), ServiceError> {

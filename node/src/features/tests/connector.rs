@@ -21,8 +21,8 @@ use cresset_api::caller::Caller;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::outbound::fixture::TestServer;
 use cresset_gateway::outbound::{AllowList, EgressSettings};
-use cresset_hub::publish::hold;
 use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::waiting;
 use cresset_hub::startup::HubServices;
 use cresset_hub::startup::fixture::settled_counters;
 use cresset_misp::connector::{ConnectorConfig, MispConnector, MispSourceKind, SyncDirection};
@@ -536,11 +536,11 @@ async fn what_was_on_hold_for_too_long_is_published_anew() {
     (1..=2).for_each(|number| bench.list(number, 1_790_000_000, &event(number, "tlp:green").to_string()));
     let on_hold = |number| (uuid(number), "on-hold".to_owned());
     assert_eq!(bench.exchange(SyncDirection::Pull).await, [on_hold(1), on_hold(2)].into());
-    let (number, held) = hold::list(&services.publisher).unwrap().remove(0);
-    hold::cancel(&services.publisher, number).unwrap();
-    let kept = if held.objects[0].0.hyphenated() == uuid(1) { 2 } else { 1 };
+    let (number, held) = services.publisher.review().list_unsent().unwrap().remove(0);
+    services.publisher.reject_waiting(&[number]).unwrap();
+    let kept = if held.uuid.hyphenated() == uuid(1) { 2 } else { 1 };
     bench.alone.pass(4_000);
-    hold::release_due_held_publishes(&services.publisher).unwrap();
+    waiting::release_due(&services.publisher).unwrap();
     assert_eq!(bench.exchange(SyncDirection::Pull).await, [on_hold(kept)].into());
 }
 

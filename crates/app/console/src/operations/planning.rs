@@ -14,7 +14,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::SignInMethod;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{AffectedObject, PublishResponse};
-use cresset_hub::review::{LocalReviewCase, ReviewQueueCase};
+use cresset_hub::review::{ReviewQueueCase, Waiting};
 use cresset_hub::text::format_utc_time;
 use cresset_interop::feed::refuse_feed_header;
 use cresset_policy::Engine;
@@ -397,7 +397,7 @@ impl ConsoleReleasePlanner {
 }
 
 /// Restores the options of the publish that was held for review.
-fn restore_publish_query(case: &LocalReviewCase) -> PublishQuery {
+fn restore_publish_query(case: &Waiting) -> PublishQuery {
     PublishQuery {
         media_type: case.order.media_type.clone(),
         only: case.order.addressing.only,

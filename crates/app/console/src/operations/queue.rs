@@ -13,9 +13,8 @@ use cresset_control::review::{ReviewDecisionRequest, ReviewService};
 use cresset_gateway::work::{CLOSED_TITLE, WorkItem, WorkKind, WorkSource, derive_version};
 use cresset_hub::access::{AuthorisedView, Reader};
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::hold::{self, HeldPublish};
 use cresset_hub::publish::parse_single_object_with_warnings;
-use cresset_hub::review::{self, LocalReviewCase, ReceivedCase};
+use cresset_hub::review::{self, ReceivedCase, Waiting};
 use cresset_hub::text::escape_untrusted;
 use cresset_interop::{Correction, CorrectionError};
 use cresset_misp::contributions::{ContributionSummary, RefuseContribution};
@@ -27,8 +26,7 @@ use cresset_provenance::queues::QueueNumber;
 use cresset_ui::text::capitalise_first_letter;
 
 use super::documents::{
-    PendingDocumentReader, PendingObjectSummary, UnpublishedObject, find_user_name, has_unclear_label, identify_caller,
-    not_found_error,
+    PendingDocumentReader, PendingObjectSummary, UnpublishedObject, has_unclear_label, identify_caller, not_found_error,
 };
 use super::pending::PendingPlan;
 use super::release::{OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, QueueDecision, ReleaseOptions};
@@ -53,10 +51,9 @@ struct QueueItem {
 
 enum QueuePayload {
     Received(ReceivedCase),
-    Review(LocalReviewCase),
+    Review(Waiting),
     Contribution(ContributionSummary),
     Plan(Arc<PendingPlan>),
-    Hold(HeldPublish),
 }
 
 impl DecisionQueues {
@@ -118,6 +115,7 @@ impl DecisionQueues {
             QueuePayload::Review(case) => {
                 (details.questions, details.unclear_labels) = self.find_open_questions(id, &case)?;
                 details.options = self.recover_release_options(&case);
+                details.obstacle = case.stop_reason().map(str::to_owned);
             }
             QueuePayload::Contribution(contribution) => {
                 let replaced = self.submissions.find_replaced_objects(&self.documents.accounts, id)?;
@@ -127,7 +125,7 @@ impl DecisionQueues {
                 }
                 details.replaces = replaced.into_iter().map(|object| object.id).collect();
             }
-            QueuePayload::Hold(held) => details.obstacle = held.refused,
+
             QueuePayload::Plan(_) => {}
         }
 
@@ -197,12 +195,16 @@ impl DecisionQueues {
         let mut add = |kind, id, since, due, payload| items.push(QueueItem { kind, id, since, due, payload });
 
         // Received and own review cases share one queue, so asking for either kind returns both.
-        if kinds.contains(&PendingKind::Received) || kinds.contains(&PendingKind::Review) {
+        if [PendingKind::Received, PendingKind::Review, PendingKind::Hold].iter().any(|kind| kinds.contains(kind)) {
             for (number, case) in review::load_cases(publisher.review())? {
                 let since = case.opened_at();
                 let due = Some(review::case_deadline(publisher.review(), &case));
                 let (kind, payload) = match case {
                     review::ReviewQueueCase::Received(case) => (PendingKind::Received, QueuePayload::Received(case)),
+                    review::ReviewQueueCase::Own(case) if case.held_until().is_some() => {
+                        add(PendingKind::Hold, number.0, since, case.held_until(), QueuePayload::Review(case));
+                        continue;
+                    }
                     review::ReviewQueueCase::Own(case) => (PendingKind::Review, QueuePayload::Review(case)),
                 };
                 add(kind, number.0, since, due, payload);
@@ -227,12 +229,6 @@ impl DecisionQueues {
             }
         }
 
-        if kinds.contains(&PendingKind::Hold) {
-            for (number, held) in hold::list(publisher)? {
-                add(PendingKind::Hold, number.0, held.since, Some(held.due), QueuePayload::Hold(held));
-            }
-        }
-
         Ok(items)
     }
 
@@ -245,18 +241,9 @@ impl DecisionQueues {
         let (source, reason) = match &item.payload {
             QueuePayload::Received(case) => return self.summarise_received_case(reader, item, case),
             QueuePayload::Plan(plan) => return self.documents.summarise_plan(reader, plan),
-            QueuePayload::Review(case) => {
-                let questions: Vec<&str> = case.questions.iter().map(|question| question.words.as_str()).collect();
-                (case.source.clone(), questions.join("; "))
-            }
+            QueuePayload::Review(case) => (case.source.clone(), case.describe()),
             QueuePayload::Contribution(contribution) => {
                 (contribution.organisation.clone(), format!("submitted by {}", contribution.account))
-            }
-            QueuePayload::Hold(held) => {
-                let publisher =
-                    held.publisher.map(|user| find_user_name(&self.documents.accounts, user)).unwrap_or_default();
-                let reason = if held.refused.is_some() { "could not be sent" } else { "will be sent unless cancelled" };
-                (publisher, reason.to_owned())
             }
         };
         let Some(object) = self.build_unpublished_object(item) else { return Ok(None) };
@@ -318,11 +305,11 @@ impl DecisionQueues {
     /// Identifies the first object of the item's unpublished document. Plans and other hubs' objects are read differently: `None`.
     fn build_unpublished_object(&self, item: &QueueItem) -> Option<UnpublishedObject> {
         let (object, author) = match &item.payload {
-            QueuePayload::Review(case) => ((case.uuid, case.version), None),
+            QueuePayload::Review(case) => ((case.uuid, case.version), case.held_until().and(case.publisher)),
             QueuePayload::Contribution(contribution) => {
                 ((ObjectUuid::parse_hyphenated(&contribution.event).ok()?, ObjectVersion(contribution.version)), None)
             }
-            QueuePayload::Hold(held) => (*held.objects.first()?, held.publisher),
+
             QueuePayload::Received(_) | QueuePayload::Plan(_) => return None,
         };
         Some(self.documents.build_unpublished_object((item.kind, item.id), object, item.since, author))
@@ -341,10 +328,7 @@ impl DecisionQueues {
                 contribution.media_type.clone(),
                 self.submissions.load_summary_and_document(&self.documents.accounts, item.id).ok()?.1,
             ),
-            QueuePayload::Hold(_) => {
-                let (plan, document) = hold::load_plan_and_document(&self.documents.publisher, number).ok()??;
-                (plan.media_type, document)
-            }
+
             QueuePayload::Received(_) | QueuePayload::Plan(_) => return None,
         };
         self.documents.parse_first_object(media_type.as_deref(), &document)
@@ -354,7 +338,7 @@ impl DecisionQueues {
     fn find_open_questions(
         &self,
         id: u64,
-        case: &LocalReviewCase,
+        case: &Waiting,
     ) -> Result<(Vec<OpenQuestionKind>, Vec<String>), ServiceError> {
         let publisher = &self.documents.publisher;
         let format = publisher.find_format(case.order.media_type.as_deref());
@@ -383,7 +367,7 @@ impl DecisionQueues {
         Ok((questions.collect(), names.into_iter().collect()))
     }
 
-    fn recover_release_options(&self, case: &LocalReviewCase) -> ReleaseOptions {
+    fn recover_release_options(&self, case: &Waiting) -> ReleaseOptions {
         let snapshot = self.documents.publisher.membership().snapshot();
         let addressing = &case.order.addressing;
         ReleaseOptions {

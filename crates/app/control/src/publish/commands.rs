@@ -373,7 +373,7 @@ fn describe_refused_publish(hold: &HoldResponse) -> Option<String> {
     let id = hold.id;
     let reason = escape_untrusted(&hold.refused.as_ref()?.replace('\n', "; "));
     Some(format!(
-        "\n{id} did not go out: {reason}\nPublish the document again, then run `cresset publish undo {id}`.\n"
+        "\n{id} did not go out: {reason}\n`cresset inbox approve --cause stopped` sends it, and `cresset publish undo {id}` cancels it.\n"
     ))
 }
 

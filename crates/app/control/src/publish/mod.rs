@@ -63,6 +63,7 @@ async fn publish_upload(
     let policy_bytes_max = if query.policy_bytes.is_some() { SOURCE_BYTES_MAX } else { 0 };
     let list_bytes_max = if query.derived_from_bytes.is_some() { INPUT_LIST_BYTES_MAX } else { 0 };
     let body = call.read_upload(DOCUMENT_BYTES_MAX + plan_bytes_max + policy_bytes_max + list_bytes_max).await?;
+    let query = PublishQuery { saves_plan: query.plan_out, ..query };
     Ok(control.publish(call.caller, body, query).await?)
 }
 

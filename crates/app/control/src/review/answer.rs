@@ -8,7 +8,7 @@ use cresset_hub::publish::intake::IntakeOptions;
 use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::publish::submit::{PublishMode, ReleaseRequest, parse_intake_options};
 use cresset_hub::publish::{self, MarkingAnswers, PublishError};
-use cresset_hub::review::{self, AppliedAnswer, LocalReviewCase, RememberedAnswers, ReviewQueueCase, ReviewerAnswer};
+use cresset_hub::review::{self, AppliedAnswer, RememberedAnswers, ReviewQueueCase, ReviewerAnswer, Waiting};
 use cresset_interop::{CorrectedDocument, Format};
 use cresset_policy::Overrides;
 use cresset_protocol::ids::ObjectVersion;
@@ -18,7 +18,7 @@ use super::{AnsweredCase, ReviewAnswerRequest, ReviewService};
 
 /// The parts of a reviewer's answer that are stored, so that they also apply to later publishes.
 struct AnswersToStore<'c> {
-    case: &'c LocalReviewCase,
+    case: &'c Waiting,
     /// The object's answers before and after this one, if they differ.
     remembered: Option<(RememberedAnswers, RememberedAnswers)>,
     /// The answers about marking definitions, which other objects may share.
@@ -93,7 +93,6 @@ impl ReviewService {
             mode: PublishMode::Order(parameters),
             publisher: caller.uid,
             hold_s: None,
-            store_unreleased: false,
         };
 
         self.save_object_answers(answers)?;
@@ -118,11 +117,7 @@ impl ReviewService {
     }
 
     /// Releases other objects that were waiting for an answer about the same markings as this case.
-    async fn release_waiting_objects(
-        &self,
-        markings: MarkingAnswers,
-        case: &LocalReviewCase,
-    ) -> Result<(), ServiceError> {
+    async fn release_waiting_objects(&self, markings: MarkingAnswers, case: &Waiting) -> Result<(), ServiceError> {
         let publisher = self.publisher.clone();
         let answered = case.uuid;
         let released =
@@ -136,7 +131,7 @@ impl ReviewService {
     fn apply_answer(
         &self,
         format: &(dyn Format + Sync),
-        case: &LocalReviewCase,
+        case: &Waiting,
         native: Vec<u8>,
         answer: Option<&ReviewerAnswer>,
     ) -> Result<(AppliedAnswer, MarkingAnswers), ServiceError> {
@@ -154,11 +149,7 @@ impl ReviewService {
 }
 
 /// Refuses an answer about another hub's object, and a distribution that the case does not ask for.
-fn require_answerable_case(
-    case: &ReviewQueueCase,
-    options: IntakeOptions,
-    id: u64,
-) -> Result<&LocalReviewCase, ServiceError> {
+fn require_answerable_case(case: &ReviewQueueCase, options: IntakeOptions, id: u64) -> Result<&Waiting, ServiceError> {
     let ReviewQueueCase::Own(own) = case else {
         return Err(ServiceError::usage_error("that is another hub's object; only its owner can correct it")
             .with_hint("use `cresset review approve` or `cresset review reject`"));
@@ -190,7 +181,7 @@ fn describe_source_corrections(correction: String, options: IntakeOptions) -> St
 /// them under the `version` that will be published.
 fn merge_overrides_into_parameters(
     mut parameters: PublishParameters,
-    case: &LocalReviewCase,
+    case: &Waiting,
     version: ObjectVersion,
     options: IntakeOptions,
     is_false_alarm: bool,

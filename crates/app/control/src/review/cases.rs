@@ -5,7 +5,7 @@ use cresset_api::orders::validate_operator_reason;
 use cresset_hub::access::{ObjectHandle, record_admission};
 use cresset_hub::error::ServiceError;
 use cresset_hub::ingest::{find_conflict_with_stored, find_format_fault, find_refusal_reason};
-use cresset_hub::review::{self, LocalReviewCase, ReceivedCase, ReviewQueueCase, summarise_by_source};
+use cresset_hub::review::{self, ReceivedCase, ReviewQueueCase, Waiting, summarise_by_source};
 use cresset_hub::{publish, sightings};
 use cresset_interop::attachment::without_key;
 use cresset_interop::intake::StatedLabel;
@@ -34,7 +34,8 @@ struct ReviewCaseDetails {
 
 impl ReviewService {
     pub fn list_cases(&self) -> Result<ReviewListResponse, ServiceError> {
-        let cases = review::load_cases(&self.review)?;
+        let mut cases = review::load_cases(&self.review)?;
+        cases.retain(|(_, case)| !matches!(case, ReviewQueueCase::Own(waiting) if waiting.questions.is_empty()));
         Ok(ReviewListResponse {
             cases: cases.iter().map(|(number, case)| self.summarise_case(*number, case)).collect(),
         })
@@ -74,9 +75,10 @@ impl ReviewService {
         let (number, case) = self.find_case(id)?;
         match (&case, decision) {
             (ReviewQueueCase::Received(received), decision) => self.decide_received_case(number, received, decision)?,
-            (ReviewQueueCase::Own(own), HeldObjectDecision::Drop) => {
-                review::mark_reviewed(&self.review, &own.uuid, own.version)?;
-                self.store.queues.remove(Queue::Review, &[number])?;
+            (ReviewQueueCase::Own(_), HeldObjectDecision::Drop) => drop(self.publisher.reject_waiting(&[number])?),
+            (ReviewQueueCase::Own(own), HeldObjectDecision::Admit) if !own.causes.is_empty() => {
+                return Err(ServiceError::usage_error(format!("it waits as a whole: {}", own.describe()))
+                    .with_hint(format!("`cresset inbox approve review-{id}` approves it")));
             }
             (ReviewQueueCase::Own(_), HeldObjectDecision::Admit) => {
                 return Err(ServiceError::usage_error(
@@ -93,8 +95,8 @@ impl ReviewService {
 
     /// Summarises, by source, the content that is held for a missing or unclear label.
     pub fn summarise_held_content(&self) -> Result<HeldContentResponse, ServiceError> {
-        let cases = review::load_cases(&self.review)?.into_iter();
-        let own = cases.filter_map(|(_, case)| if let ReviewQueueCase::Own(own) = case { Some(own) } else { None });
+        let own =
+            self.review.list_waiting()?.into_iter().map(|(_, waiting)| waiting).filter(|own| !own.questions.is_empty());
         Ok(HeldContentResponse { sources: summarise_by_source(&Vec::from_iter(own)) })
     }
 
@@ -267,13 +269,12 @@ impl ReviewService {
             }
             ReviewQueueCase::Own(own) => {
                 let rules: Vec<&str> = own.questions.iter().map(|question| question.rule.as_str()).collect();
-                let descriptions: Vec<&str> = own.questions.iter().map(|question| question.words.as_str()).collect();
 
                 summary.kind = "own".to_owned();
                 summary.title.clone_from(&own.title);
                 summary.source.clone_from(&own.source);
                 summary.reason = rules.join(", ");
-                summary.words = descriptions.join("; ");
+                summary.words = own.describe();
                 summary.units = own.questioned_units().len() as u64;
             }
         }
@@ -287,7 +288,7 @@ impl ReviewService {
     }
 }
 
-fn list_units_with_review_questions(schema: &dyn Schema, own: &LocalReviewCase, object: &CtiObject) -> Vec<CaseUnit> {
+fn list_units_with_review_questions(schema: &dyn Schema, own: &Waiting, object: &CtiObject) -> Vec<CaseUnit> {
     let asked = own.questions.iter().flat_map(|question| {
         object.units.numbered(&question.units).map(|(position, unit)| CaseUnit {
             unit: label_unit(position as usize, &unit),
@@ -302,7 +303,7 @@ fn list_units_with_review_questions(schema: &dyn Schema, own: &LocalReviewCase, 
 fn suggest_actions_for_own_case(
     format: &dyn Format,
     id: u64,
-    own: &LocalReviewCase,
+    own: &Waiting,
     parsed: &ParsedObject,
     native: &[u8],
 ) -> Vec<String> {
@@ -327,7 +328,7 @@ fn suggest_actions_for_own_case(
 }
 
 /// Suggests the commands that resolve an unclear or missing label.
-fn suggest_label_answers(id: u64, own: &LocalReviewCase, parsed: &ParsedObject) -> Vec<String> {
+fn suggest_label_answers(id: u64, own: &Waiting, parsed: &ParsedObject) -> Vec<String> {
     let object = &parsed.object;
     let held_units = own.questioned_units();
     let lacks_clear_label = |unit: &Unit| unit.marking.tlp_is_default || unit.marking.held.is_some();

@@ -9,7 +9,6 @@ use cresset_hub::log::status::{self as log_status, SigningStatus};
 use cresset_hub::sync::evidence::MirroredLogStatus;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::snapshot::RosterValidity;
-use cresset_provenance::queues::Queue;
 
 use super::StatusService;
 use super::checks::Verdict;
@@ -55,8 +54,6 @@ pub struct HubMetricsSnapshot {
     pub not_taken: std::collections::BTreeMap<&'static str, u64>,
     /// Counts of open review cases.
     pub review: cresset_hub::review::ReviewBacklog,
-    /// Delayed publishes that can still be cancelled.
-    pub holds: u64,
     /// New values for block lists that wait for a person.
     pub blocklist_waiting: u64,
     /// Withdrawals that need an operator's attention.
@@ -167,7 +164,6 @@ impl StatusService {
 
             // Work that waits for a person or a deadline.
             review: failures.default_on_error(cresset_hub::review::count_backlog(&self.review)),
-            holds: failures.default_on_error(self.store.queues.count(Queue::Hold, COUNTED_MAX)) as u64,
             blocklist_waiting: self.block_lists.waiting_sources().iter().map(|source| source.waiting as u64).sum(),
             withdrawals: failures.default_on_error(self.withdrawals.count_backlog()),
             refused: replication.refused,

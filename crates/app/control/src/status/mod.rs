@@ -43,7 +43,6 @@ use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{CustodyRequirement, HubEntry, HubStatus};
 use cresset_provenance::Store;
 use cresset_provenance::postgres::Lease;
-use cresset_provenance::queues::Queue;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -252,7 +251,7 @@ impl StatusService {
         // Counting stops at a limit, to keep the status cheap. `lower_bounds` names the counts that reached it.
         let objects = self.store.objects.object_count(COUNTED_MAX)?;
         let outbox = self.store.queues.delivery_count(COUNTED_MAX)?;
-        let holds = self.store.queues.count(Queue::Hold, COUNTED_MAX)? as u64;
+        let holds = reviews.held.min(COUNTED_MAX as u64);
         let deferred = self.count_objects_needing_newer_software();
         let counts = [
             (CappedCount::Objects, objects),

@@ -5,7 +5,7 @@ use cresset_api::plans::PlanQuery;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishedObject;
-use cresset_hub::publish::{self, hold};
+use cresset_hub::publish::{self, waiting};
 use cresset_policy::{Overrides, ReleaseAudit};
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::marking::Tlp;
@@ -193,7 +193,7 @@ async fn overrides_hold_through_plan_approval_and_hold_window() {
             .is_some()
     );
     alone.pass(60);
-    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| waiting::release_due(&hub.status.publisher)).unwrap();
     let stored = hub.status.log.store().objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap());
     let record = record_at(hub, stored.unwrap()[0].object.index.0);
     let overrides = Overrides::of_record(&record).unwrap();

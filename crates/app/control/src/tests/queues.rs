@@ -4,9 +4,10 @@ use cresset_api::caller::Caller;
 use cresset_api::orders::EmergencyStopRequest;
 use cresset_api::plans::{PlanQuery, PlanResponse};
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::hold;
 use cresset_hub::publish::request::{Lane, PublishQuery};
+use cresset_hub::publish::response::Outcome;
 use cresset_hub::publish::response::{PublishResponse, PublishedObject};
+use cresset_hub::publish::waiting;
 use cresset_hub::review::not_accepted::NotAcceptedReason;
 use cresset_hub::review::{self, CASES_PER_LOG_MAX, ReceivedCase, ReviewQueueCase};
 use cresset_hub::startup::fixture::stored_view_of;
@@ -16,6 +17,7 @@ use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_provenance::ProcessedLeaf;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::queues::QueueNumber;
 use data_encoding::BASE64;
 
 use crate::ControlServices;
@@ -41,11 +43,12 @@ fn green(version: u64) -> Vec<u8> {
     event(version, r#"{"name":"tlp:green"}"#, "Network activity")
 }
 
-/// The released versions of the event.
+/// The versions of the event that went to another hub.
 fn released(hub: &ControlServices) -> Vec<u64> {
-    let versions =
-        hub.status.log.store().objects.object_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
-    versions.iter().map(|record| record.object.version.0).collect()
+    let publisher = &hub.status.publisher;
+    let versions = publisher.list_known_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
+    let shared = versions.iter().filter(|version| !publisher.was_kept_local(version).unwrap());
+    shared.map(|version| version.version().0).collect()
 }
 
 fn reached(object: &PublishedObject) -> Vec<&str> {
@@ -143,29 +146,101 @@ async fn adopt(hub: &ControlServices, policies: &str) {
     hub.policies.adopt_policy(BOB, AdoptPolicyRequest { name, version: None, policies, reason }).await.unwrap();
 }
 
+const FOUR_EYES: &str = r#"@id("four-eyes") @words("Releases take a second person") @obligation("second-person")
+    permit (principal is Hub, action == Action::"oblige", resource);"#;
+
+fn approve_waiting(hub: &ControlServices, user: u32, object: &PublishedObject) -> PublishedObject {
+    let numbers = [QueueNumber(object.waiting.unwrap())];
+    cresset_tasks::block_in_place(|| hub.status.publisher.approve_waiting(user, &numbers)).unwrap().objects.remove(0)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_national_rule_wants_a_second_person_for_this_release_and_no_other() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
-    let four_eyes = r#"@id("four-eyes") @words("TLP:GREEN leaves with a second person only") @obligation("second-person")
-        permit (principal, action == Action::"oblige", resource) when { resource.tlp == "GREEN" };"#;
-    adopt(hub, four_eyes).await;
-    let at_once = hub.publishing.publish(ALICE, green(1), PublishQuery::default()).await.unwrap_err();
-    assert!(at_once.message.contains("TLP:GREEN leaves with a second person only"), "{at_once}");
+    adopt(hub, FOUR_EYES).await;
+    let waits = |answer: PublishResponse| answer.objects[0].causes.contains(&"second-person:four-eyes".to_owned());
+    assert!(waits(publish(hub, green(1)).await));
     let on_hold = PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
-    assert!(hub.publishing.publish(ALICE, green(1), on_hold).await.is_err(), "a hold is no second person");
+    assert!(waits(hub.publishing.publish(ALICE, green(1), on_hold).await.unwrap()), "a hold is no second person");
 
     let (plan, _) = plan_for_lu(hub).await;
-    assert!(execute(hub, &plan, green(1)).await.unwrap_err().message.contains("nobody has approved it"));
+    assert!(waits(execute(hub, &plan, green(1)).await.unwrap()));
     approve(hub, ALICE, &plan, &green(1)).unwrap();
-    assert!(execute(hub, &plan, green(1)).await.unwrap_err().message.contains("only the publisher"));
+    assert!(waits(execute(hub, &plan, green(1)).await.unwrap()));
     approve(hub, BOB, &plan, &green(1)).unwrap();
     let (other, _) = plan_for_lu(hub).await;
-    let refused = execute(hub, &other, green(1)).await.unwrap_err();
-    assert!(refused.message.contains("nobody has approved it"), "an approval is for one plan: {refused}");
+    assert!(waits(execute(hub, &other, green(1)).await.unwrap()), "an approval is for one plan");
     assert!(released(hub).is_empty());
     execute(hub, &plan, green(1)).await.unwrap();
+    assert_eq!((released(hub), hub.status.review.list_waiting().unwrap()), (vec![1], vec![]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_needs_a_second_person_is_stored_and_waits_through_a_restart() {
+    let alone = TestNode::start(|_| ()).await;
+    adopt(&alone.control, FOUR_EYES).await;
+    let dry_run = PublishQuery { dry_run: true, ..PublishQuery::default() };
+    let foreseen = alone.control.publishing.publish(ALICE, green(1), dry_run).await.unwrap().objects.remove(0);
+    let waiting = publish(&alone.control, green(1)).await.objects.remove(0);
+    assert_eq!(
+        (foreseen.outcome, waiting.outcome, &foreseen.causes),
+        (Outcome::Waiting, Outcome::Waiting, &waiting.causes)
+    );
+    assert_eq!(publish(&alone.control, green(1)).await.objects[0].waiting, waiting.waiting);
+
+    let alone = alone.restart().await;
+    let hub = &alone.control;
+    let stored = hub.status.publisher.list_known_versions(&ObjectUuid::parse_hyphenated(EVENT).unwrap()).unwrap();
+    assert_eq!((stored.len(), released(hub)), (1, vec![]));
+    assert_eq!(approve_waiting(hub, 1_001, &waiting).outcome, Outcome::Waiting);
+    assert_eq!(approve_waiting(hub, 1_002, &waiting).outcome, Outcome::Shared);
+    assert_eq!((released(hub), hub.status.review.list_waiting().unwrap()), (vec![1], vec![]));
+    assert_eq!(publish(hub, green(1)).await.objects[0].outcome, Outcome::Unchanged);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_is_no_first_person_and_cannot_repeat_what_was_rejected() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    adopt(hub, FOUR_EYES).await;
+    let send = async |version| hub.status.publisher.publish(None, green(version), PublishQuery::default()).await;
+
+    let waiting = send(1).await.unwrap().objects.remove(0);
+    for (user, outcome) in [(1_001, Outcome::Waiting), (1_001, Outcome::Waiting), (1_002, Outcome::Shared)] {
+        assert_eq!(approve_waiting(hub, user, &waiting).outcome, outcome);
+        send(1).await.unwrap();
+    }
+
+    let next = send(5).await.unwrap().objects.remove(0);
+    hub.status.publisher.reject_waiting(&[QueueNumber(next.waiting.unwrap())]).unwrap();
+    assert!(send(5).await.unwrap_err().message.contains("an operator has rejected"));
     assert_eq!(released(hub), [1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restriction_applies_while_its_version_waits() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let held = |to: Option<&str>| PublishQuery { hold_s: Some(600), to: to.map(Into::into), ..PublishQuery::default() };
+    publish(hub, green(1)).await;
+
+    let alike = hub.publishing.publish(ALICE, green(10), held(None)).await.unwrap().objects.remove(0);
+    assert!(alike.superseded_at.is_empty());
+
+    let amber = event(20, r#"{"name":"tlp:amber"}"#, "Network activity");
+    let stricter = hub.publishing.publish(ALICE, amber, held(Some("LU"))).await.unwrap().objects.remove(0);
+    assert_eq!((stricter.outcome, stricter.superseded_at.len()), (Outcome::Waiting, 2));
+    assert_eq!(hub.status.review.list_waiting().unwrap().len(), 1);
+
+    let uuid = ObjectUuid::parse_hyphenated(EVENT).unwrap();
+    let hidden = async {
+        while hub.status.publisher.find_live_local_version(&uuid).unwrap().is_some() {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), hidden).await.unwrap();
+    assert_eq!(reached(&approve_waiting(hub, 1_001, &stricter)), ["LU"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,10 +301,10 @@ async fn a_publish_on_hold_is_taken_back_or_goes_out_after_a_restart() {
     assert_ne!(first.id, second.id);
     let alone = alone.restart().await;
     let hub = &alone.control;
-    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| waiting::release_due(&hub.status.publisher)).unwrap();
     assert_eq!((released(hub), hub.holds.list_holds().unwrap().holds.len()), (vec![], 1));
     alone.pass(300);
-    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| waiting::release_due(&hub.status.publisher)).unwrap();
     assert_eq!((released(hub), hub.holds.list_holds().unwrap().holds.len()), (vec![2], 0));
     // An alert does not wait.
     let urgent = PublishQuery { lane: Lane::Urgent, ..PublishQuery::default() };
@@ -238,26 +313,29 @@ async fn a_publish_on_hold_is_taken_back_or_goes_out_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_changed_during_the_hold_keeps_everything_and_says_so() {
+async fn what_leaves_a_hold_may_reach_fewer_hubs_but_never_more() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
-    let held = PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
-    hub.publishing.publish(ALICE, green(1), held).await.unwrap();
-    hub.action_log
-        .apply_emergency_request(BOB, EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() })
-        .unwrap();
-    alone.pass(60);
-    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
-    let held = hub.holds.list_holds().unwrap().holds.remove(0);
-    let reason = held.refused.unwrap();
-    assert!(reason.contains("EE") && released(hub).is_empty(), "{reason}");
+    let held = || PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
+    let release_due = || {
+        alone.pass(60);
+        cresset_tasks::block_in_place(|| waiting::release_due(&hub.status.publisher)).unwrap();
+    };
+
+    hub.publishing.publish(ALICE, green(1), held()).await.unwrap();
+    let block = EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() };
+    hub.action_log.apply_emergency_request(BOB, block).unwrap();
+    release_due();
+    assert_eq!(released(hub), [1]);
+
+    let next = hub.publishing.publish(ALICE, green(2), held()).await.unwrap().objects.remove(0);
+    let unblock = EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "cleared up".into() };
+    hub.action_log.apply_emergency_request(BOB, unblock).unwrap();
+    release_due();
+    let reason = hub.holds.list_holds().unwrap().holds.remove(0).refused.unwrap();
+    assert!(reason.contains("more hubs") && !released(hub).contains(&2), "{reason}");
     assert!(hub.holds.describe_unsent_publishes().is_some_and(|warning| warning.contains("did not go out")));
-    // The publish stays rejected after the change is reverted, so that it is not unexpectedly sent later.
-    hub.action_log
-        .apply_emergency_request(BOB, EmergencyStopRequest::Unblock { hub: "EE".into(), reason: "cleared up".into() })
-        .unwrap();
-    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
-    assert!(released(hub).is_empty());
+    assert_eq!(reached(&approve_waiting(hub, 1_001, &next)).len(), 2);
 }
 
 /// The hub was down at the due time, or releases were stopped.
@@ -268,7 +346,7 @@ async fn a_publish_on_hold_does_not_go_out_hours_late() {
     let held = PublishQuery { hold_s: Some(60), ..PublishQuery::default() };
     hub.publishing.publish(ALICE, green(1), held).await.unwrap();
     alone.pass(60 + 3_601);
-    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| waiting::release_due(&hub.status.publisher)).unwrap();
     let held = hub.holds.list_holds().unwrap().holds.remove(0);
     assert!(held.refused.unwrap().contains("more than an hour ago") && released(hub).is_empty());
 }

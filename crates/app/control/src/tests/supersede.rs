@@ -1,8 +1,8 @@
 //! A later version with a narrower audience: what this hub serves, and how the other hubs are notified.
 
 use cresset_api::orders::EmergencyStopRequest;
-use cresset_hub::publish::hold;
 use cresset_hub::publish::response::PublishedObject;
+use cresset_hub::publish::waiting;
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
@@ -125,7 +125,7 @@ async fn a_version_on_hold_does_not_overtake_a_red_one() {
     publish(hub, event(100, "tlp:green", 3), "--hold 60").await;
     publish(hub, event(200, "tlp:red", 3), "").await;
     alone.pass(60);
-    cresset_tasks::block_in_place(|| hold::release_due_held_publishes(&hub.status.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| waiting::release_due(&hub.status.publisher)).unwrap();
     assert!(releases(hub).iter().all(|(.., hubs)| *hubs == 0) && served(hub).await.0 == 200);
 }
 

@@ -375,7 +375,7 @@ fn build_progress_json(upload: &UploadStatus, answer: Option<PublishResponse>) -
         "id": id,
         "offset": offset,
         "size": size,
-        "state": if answer.hold.is_some() { "on-hold" } else { "published" },
+        "state": if answer.is_unsent() { "on-hold" } else { "published" },
         "recipients": Vec::from_iter(hubs.map(|hub| &hub.country)),
         "queued": Vec::from_iter(answer.objects.iter().flat_map(|object| &object.queued)),
         "warnings": Vec::from_iter(answer.objects.iter().flat_map(|object| &object.warnings)),

@@ -159,7 +159,7 @@ async fn the_content_of_a_cancelled_hold_leaves_the_backups() {
     new.query.hold_s = Some(3_600);
     let id = side.add(new).await;
     assert_eq!(backup::back_up_and_prune(&hub.services.store, side.directory(), backups.path()).unwrap().files, 1);
-    cresset_hub::publish::hold::cancel(publisher, publisher.list_held_publishes().unwrap()[0].0).unwrap();
+    publisher.reject_waiting(&[publisher.review().list_unsent().unwrap()[0].0]).unwrap();
     let files = [side.path(FileStage::Own, &id), FileStage::Own.path(&backups.path().join("attachments"), &id)];
     side.upkeep.run_maintenance_round(true).unwrap();
     assert!(files.iter().all(|file| file.exists()));

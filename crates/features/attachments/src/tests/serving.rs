@@ -71,7 +71,7 @@ async fn content_on_hold_is_not_served_and_goes_some_time_after_the_hold_is_canc
         Err(RequestRejection::NotFound)
     );
     side.upkeep.run_maintenance_round(true).unwrap();
-    publisher.cancel_held_publish(publisher.list_held_publishes().unwrap()[0].0).unwrap();
+    publisher.reject_waiting(&[publisher.review().list_unsent().unwrap()[0].0]).unwrap();
     side.upkeep.run_maintenance_round(true).unwrap();
     assert!(
         side.path(FileStage::Own, &id).exists(),

@@ -183,8 +183,7 @@ async fn an_embargoed_advisory_is_released_and_served_when_its_date_comes() {
 
     // A clock that jumps past the date releases nothing.
     hub.hub.shift_wall_clock(3_600);
-    let mut schedule = cresset_hub::publish::hold::embargo::EmbargoSchedule::default();
-    cresset_tasks::block_in_place(|| schedule.scan_and_release_due(&hub.context.publisher)).unwrap();
+    cresset_tasks::block_in_place(|| cresset_hub::publish::waiting::release_due(&hub.context.publisher)).unwrap();
     hub.hub.shift_wall_clock(-3_600);
     let versions = hub.context.publisher.list_known_versions(&due[0]).unwrap();
     assert!(hub.context.publisher.was_kept_local(versions.last().unwrap()).unwrap());

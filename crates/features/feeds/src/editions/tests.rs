@@ -147,9 +147,9 @@ async fn an_edition_is_on_hold_once_and_a_later_one_overtakes_it() {
     for _ in 0..2 {
         bench.send(list(0..10), PublishQuery { hold_s: Some(600), ..query() }).await.unwrap();
     }
-    assert_eq!(bench.hub.context.publisher.list_held_publishes().unwrap().len(), 1);
+    assert_eq!(bench.hub.context.publisher.review().list_unsent().unwrap().len(), 1);
     bench.publish(1..11).await;
-    assert!(bench.hub.context.publisher.list_held_publishes().unwrap().is_empty());
+    assert!(bench.hub.context.publisher.review().list_unsent().unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -185,7 +185,7 @@ async fn publish_without_review(
 /// Publishes a document. Returns its new state, and the `Release` section of the response.
 async fn publish_and_report_status(api: &ApiState, document: PublishDocument) -> Result<(ContributionStatus, Value)> {
     let report = api.publisher.publish_from_gateway(document).await?;
-    let state = if report.hold.is_some() { ContributionStatus::OnHold } else { ContributionStatus::Published };
+    let state = if report.is_unsent() { ContributionStatus::OnHold } else { ContributionStatus::Published };
     Ok((state, build_release_section(&report)?))
 }
 
@@ -330,7 +330,7 @@ fn build_release_section(report: &PublishResponse) -> Result<Value> {
     }
 
     let recipients = collect_recipient_countries(object);
-    if object.release.is_none() && recipients.is_empty() && report.hold.is_none() {
+    if object.release.is_none() && recipients.is_empty() && !report.is_unsent() {
         return Err(refusal(&format_withholding_reasons(object)));
     }
     Ok(render_release_section(report, object, &recipients))

@@ -259,7 +259,7 @@ fn outcome_from_report(report: &PublishResponse) -> OutcomeWithReason {
     if recipients.is_empty() {
         return (SyncOutcome::Refused, format_withholding_reasons(object));
     }
-    let outcome = if report.hold.is_some() { SyncOutcome::OnHold } else { SyncOutcome::Published };
+    let outcome = if report.is_unsent() { SyncOutcome::OnHold } else { SyncOutcome::Published };
     (outcome, format!("to {}", recipients.into_iter().collect::<Vec<_>>().join(", ")))
 }
 

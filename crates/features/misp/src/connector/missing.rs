@@ -149,7 +149,7 @@ async fn withdraw_event_as_error(connector: &MispConnector, event: ObjectUuid, e
     let withdrawals = connector.events.withdrawals.clone();
 
     let work = move || {
-        cancel_holds_of_event(&publisher, event)?;
+        publisher.end_waiting(&event, ObjectVersion(u64::MAX))?;
 
         // Leave an operator's withdrawal as it is: it must not be undone when the server publishes the event again.
         match publisher.list_known_versions(&event)?.last() {
@@ -161,16 +161,6 @@ async fn withdraw_event_as_error(connector: &MispConnector, event: ObjectUuid, e
     let may_return = cresset_tasks::spawn_blocking(work).await.map_err(|_| ConnectorError::Stopped)?;
     let may_return = may_return.map_err(|error| ConnectorError::Paused(error.message))?;
     Ok(SyncEntry { outcome: SyncOutcome::Withdrawn, detail, may_return, ..entry })
-}
-
-/// Cancels the delayed publishes that contain nothing but `event`.
-fn cancel_holds_of_event(publisher: &Publisher, event: ObjectUuid) -> Result<(), ServiceError> {
-    for (number, held) in publisher.list_held_publishes()? {
-        if held.objects.iter().all(|(uuid, _)| *uuid == event) {
-            publisher.cancel_held_publish(number)?;
-        }
-    }
-    Ok(())
 }
 
 /// Describes what happens to the `earlier` versions at other hubs when a new version has no recipients.

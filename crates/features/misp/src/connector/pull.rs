@@ -185,12 +185,12 @@ fn requeue_expired_holds(connector: &MispConnector, state: &mut SyncState) -> Re
         return Ok(());
     }
 
-    let holds = connector.publisher.list_held_publishes().map_err(|error| ConnectorError::Paused(error.to_string()))?;
-    for (number, held) in holds.into_iter().filter(|(_, held)| held.refused.is_some()) {
-        let &[(event, version)] = held.objects.as_slice() else { continue };
+    let unsent = connector.publisher.review().list_unsent()?;
+    for (number, waiting) in unsent.into_iter().filter(|(_, waiting)| waiting.stop_reason().is_some()) {
+        let event = waiting.uuid;
         let Some(entry) = on_hold.get(&event) else { continue };
         // If it cannot be cancelled now, the next run tries again.
-        if entry.version == version.0 && connector.publisher.cancel_held_publish(number).is_ok() {
+        if entry.version == waiting.version.0 && connector.publisher.reject_waiting(&[number]).is_ok() {
             state.record_outcomes(vec![(event, build_waiting_entry(entry.version, Some(entry)))])?;
         }
     }

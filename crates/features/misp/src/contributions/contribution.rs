@@ -115,12 +115,7 @@ pub enum ContributionError {
     /// A quota is exhausted.
     #[error("{0}: publish or delete some of them first")]
     Full(&'static str),
-    /// The event's hold window has just ended.
-    #[error("This event is being released: try again in a minute.")]
-    BeingReleased,
-    /// The event is part of a delayed publish of several objects, which can only be cancelled as a whole.
-    #[error("This event is on hold together with others: an operator of this hub can cancel the hold.")]
-    HeldWithOthers,
+
     /// The queue of delayed publishes cannot be read.
     #[error("{0}")]
     Hold(String),
@@ -132,9 +127,7 @@ pub enum ContributionError {
 impl From<ContributionError> for ServiceError {
     fn from(error: ContributionError) -> Self {
         match error {
-            ContributionError::Full(_) | ContributionError::BeingReleased | ContributionError::HeldWithOthers => {
-                Self::usage_error(error.to_string())
-            }
+            ContributionError::Full(_) => Self::usage_error(error.to_string()),
             ContributionError::Hold(_) => Self::integrity_error(error.to_string()),
             ContributionError::Store(error) => error.into(),
         }

@@ -12,7 +12,6 @@ use cresset_gateway::HubInfo;
 use cresset_gateway::storage::DocumentQueue;
 use cresset_hub::access::{AccountId, RemovedVersion};
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::hold::{HeldPublish, HoldError};
 use cresset_hub::publish::{PublishDocument, Publisher};
 use cresset_hub::review::GatewayDrafts;
 use cresset_interop::Format;
@@ -23,7 +22,6 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
-use cresset_provenance::queues::QueueNumber;
 
 use super::{Contribution, ContributionEntry, ContributionError, ContributionQueue, ContributionStatus, Result};
 
@@ -98,19 +96,12 @@ impl Contributions {
 
     /// Cancels an event's delayed publish before an edit, so that the uncorrected version is not sent.
     pub(crate) fn cancel_hold(&self, on_hold: &Contribution) -> Result<()> {
-        let object = (on_hold.event, on_hold.version);
-        for (number, held) in self.list_holds()?.into_iter().filter(|(_, held)| held.objects.contains(&object)) {
-            if held.objects.len() > 1 {
-                return Err(ContributionError::HeldWithOthers);
-            }
-            match self.publisher.cancel_held_publish(number) {
-                // If it was released or cancelled just before, the next version supersedes it.
-                Ok(_) | Err(HoldError::Gone(_)) => {}
-                Err(HoldError::GoingOut) => return Err(ContributionError::BeingReleased),
-                Err(error) => return Err(ContributionError::Hold(error.to_string())),
-            }
-        }
-        Ok(())
+        let mut unsent = self.publisher.review().find_waiting(&on_hold.event)?;
+        unsent.retain(|(_, waiting)| waiting.is_unsent() && waiting.version == on_hold.version);
+
+        // If it was released or cancelled just before, the next version supersedes it.
+        let numbers = Vec::from_iter(unsent.into_iter().map(|(number, _)| number));
+        self.publisher.reject_waiting(&numbers).map(drop).map_err(|error| ContributionError::Hold(error.to_string()))
     }
 
     /// Records a publish. An event on hold keeps its document, so that its organisation can still see it.
@@ -177,10 +168,6 @@ impl Contributions {
         let event = entry.contribution.event.hyphenated();
         let warn = |error: &_| tracing::warn!(%event, %error, "hiding a draft that can no longer be parsed");
         Ok(self.publisher.parse_draft_view(&document).inspect_err(warn).ok())
-    }
-
-    fn list_holds(&self) -> Result<Vec<(QueueNumber, HeldPublish)>> {
-        self.publisher.list_held_publishes().map_err(|error| ContributionError::Hold(error.to_string()))
     }
 
     /// Whether the entry's organisation has published the event and has not withdrawn it.

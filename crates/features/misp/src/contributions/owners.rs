@@ -8,7 +8,7 @@ use cresset_hub::tables::Table;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 
-use super::{Contribution, ContributionEntry, ContributionError, ContributionStatus, Contributions, Result};
+use super::{Contribution, ContributionEntry, ContributionStatus, Contributions, Result};
 
 /// Key of the flag that is set once the owners of earlier events have been migrated to the owner register.
 const REGISTERED: &str = "owners-registered";
@@ -24,8 +24,7 @@ pub(crate) fn ownership_claim(
 impl Contributions {
     /// Whether an event is another hub's, or was or is about to be published through this hub by somebody other than `organisation`.
     pub(crate) fn is_owned_by_others(&self, event: &ObjectUuid, organisation: &ObjectUuid) -> Result<bool> {
-        let is_of_others = self.publisher.has_other_owner(&ownership_claim(*event, *organisation, None));
-        is_of_others.map_err(|error| ContributionError::Hold(error.to_string()))
+        Ok(self.publisher.has_other_owner(&ownership_claim(*event, *organisation, None))?)
     }
 
     /// The live version of an event that belongs to `organisation` but has no entry here, as after a restore.

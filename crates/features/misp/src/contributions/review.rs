@@ -149,7 +149,7 @@ impl Contributions {
         let report = self.publisher.publish(operator, [plan, document].concat(), query).await;
 
         // The claim stands only if the event went out, or is on hold: delayed so that it can still be cancelled.
-        let is_on_hold = report.as_ref().is_ok_and(|report| report.hold.is_some());
+        let is_on_hold = report.as_ref().is_ok_and(PublishResponse::is_unsent);
         let is_stored =
             report.as_ref().is_ok_and(|report| report.objects.iter().any(|object| object.release.is_some()));
         if !is_on_hold && !is_stored {

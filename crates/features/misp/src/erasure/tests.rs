@@ -277,7 +277,7 @@ async fn a_subject_is_erased_and_the_rest_is_published_again() {
 
     let done = erase(&subjects, RemainderAction::Republish);
     assert_eq!(done.objects[0].republished, Some((uuid(10), FIRST + 2)));
-    assert!(hub.hub.context.publisher.list_held_publishes().unwrap().is_empty());
+    assert!(hub.hub.context.publisher.review().list_unsent().unwrap().is_empty());
     let found = find(&subjects, &RemainderAction::Withdraw);
     assert!(found.objects.is_empty() && found.items.is_empty(), "{found:?}");
     assert!(hub.view(&hub.writer, 20).await.unwrap().contains("Canaryson"));

@@ -10,7 +10,6 @@ use cresset_gateway::accounts::Account;
 use cresset_hub::access::{Query, Reader, SearchTerm};
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
-use cresset_hub::publish::hold;
 use cresset_hub::withdrawal::Class;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::Graph;
@@ -271,7 +270,7 @@ impl TaxiiWriter {
         }
 
         match document.pending {
-            Some((PendingLocation::Hold(number), _)) => Ok(hold::cancel(&self.publisher, number).map(drop)?),
+            Some((PendingLocation::Hold(number), _)) => self.publisher.reject_waiting(&[number]).map(drop),
             Some((PendingLocation::Review(number), _)) => self.submissions.reject_and_destroy(number),
             None => {
                 self.withdrawals.withdraw(&account.build_withdrawal_request(document.uuid, class, reason)).map(drop)
@@ -322,8 +321,8 @@ impl TaxiiWriter {
         ids: &BTreeSet<&str>,
     ) -> Result<Vec<(PendingLocation, DraftBundle)>> {
         let mut pending = Vec::new();
-        for (number, held) in hold::list(&self.publisher)? {
-            pending.extend(held.objects.first().map(|object| (PendingLocation::Hold(number), object.0)));
+        for (number, waiting) in self.publisher.review().list_unsent()? {
+            pending.push((PendingLocation::Hold(number), waiting.uuid));
         }
         for (number, submission) in self.submissions.list_pending()? {
             pending.push((PendingLocation::Review(number), submission.object));
@@ -336,7 +335,9 @@ impl TaxiiWriter {
             }
 
             let native = match queue {
-                PendingLocation::Hold(number) => hold::load_document(&self.publisher, number)?.unwrap_or_default(),
+                PendingLocation::Hold(number) => {
+                    self.publisher.review().load_document(number)?.unwrap_or_default().to_vec()
+                }
                 PendingLocation::Review(number) => self.submissions.read_document(number)?,
             };
             if String::from_utf8_lossy(&native).split('"').any(|text| ids.contains(text)) {

@@ -149,9 +149,8 @@ impl TaxiiStatusStore {
             return Ok(DocumentState::InReview);
         }
 
-        let held = self.context.publisher.list_held_publishes().map_err(ServiceError::internal)?;
-        let is_held = held.iter().flat_map(|(_, held)| &held.objects).any(|(object, _)| *object == uuid);
-        if !self.context.publisher.list_known_versions(&uuid)?.is_empty() {
+        let is_held = self.context.publisher.review().find_unsent(&uuid)?.is_some();
+        if !is_held && !self.context.publisher.list_known_versions(&uuid)?.is_empty() {
             return Ok(DocumentState::Published);
         }
         Ok(if is_held { DocumentState::OnHold } else { DocumentState::Discarded })

@@ -2,6 +2,7 @@
 //!
 //! Every call blocks.
 
+use crate::publish::release::decide::add_entry_to_report;
 use std::collections::BTreeSet;
 
 use cresset_interop::attachment::ATTACHMENT_MEDIA_TYPE;
@@ -18,14 +19,13 @@ use crate::catalog::manifests::ManifestCatalog;
 use crate::catalog::ownership::load_own_versions;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
-use crate::publish::hold::queue;
 use crate::publish::plan::suppressed;
 use crate::publish::release::dispatch::{self, PublishMode, ReleaseRequest};
 use crate::publish::release::report::{describe_held_publish, describe_planned_object};
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishResponse;
 use crate::publish::versions::followers::find_followers;
-use crate::publish::{PlannedPublish, PublishError, Publisher, check_quality, check_second_person_approval, derived};
+use crate::publish::{PlannedPublish, PublishError, Publisher, check_quality, derived};
 
 /// Maximum distance in the log from a RELEASE entry to its per-recipient views: each hub has at most one view and one key grant.
 const VIEW_DISTANCE_MAX: u64 = 2 * HUBS_MAX as u64;
@@ -47,7 +47,7 @@ impl Publisher {
         let parameters = self.resolve_manifest_parameters(query)?;
         let planned = self.plan_and_screen_manifest(user, document, &parameters)?;
         if !query.dry_run {
-            self.check_manifest_release(&planned, query, query.plan_out)?;
+            self.check_manifest_release(&planned, query)?;
         }
 
         let mut object = describe_planned_object(self, &planned);
@@ -73,16 +73,21 @@ impl Publisher {
         let planned = self.plan_and_screen_manifest(user, &document, &parameters)?;
 
         // If the same manifest is waiting already, answer as for the first request.
-        for (number, held) in queue::list(self)? {
-            if held.refused.is_none() && held.objects.iter().any(|(uuid, _)| *uuid == planned.plan.object) {
-                let objects = vec![describe_planned_object(self, &planned)];
-                let hold = Some(describe_held_publish(self, number, &held));
-                return Ok(PublishResponse { objects, plan: None, hold });
-            }
+        if let Some(entry) = self.review.find_unsent(&planned.plan.object)?
+            && entry.1.stop_reason().is_none()
+            && plan.is_none()
+        {
+            let mut object = describe_planned_object(self, &planned);
+            add_entry_to_report(&mut object, Some(entry.0), Some(&entry.1));
+            return Ok(PublishResponse {
+                objects: vec![object],
+                plan: None,
+                hold: describe_held_publish(self, &[entry]),
+            });
         }
 
         // Run every check before the caller does its own work.
-        self.check_manifest_release(&planned, query, plan.is_some())?;
+        self.check_manifest_release(&planned, query)?;
         let mode = match plan {
             Some(file) => PublishMode::Plan(Box::new(self.load_approved_plan(user, file)?)),
             None => PublishMode::Order(parameters),
@@ -91,7 +96,7 @@ impl Publisher {
 
         // Publish it, and warn of the hubs that get the manifest without the key.
         let native = document.into();
-        let request = ReleaseRequest { native, mode, publisher: user, hold_s: query.hold_s, store_unreleased: false };
+        let request = ReleaseRequest { native, mode, publisher: user, hold_s: query.hold_s };
         let mut response = dispatch::publish_as_service(self, &request)?;
         for object in &mut response.objects {
             object.warnings.extend(describe_recipients_without_content_key(&planned));
@@ -159,12 +164,7 @@ impl Publisher {
 
     /// Fails unless an attachment's manifest can be released now, and at least one hub would get the key of its
     /// content.
-    fn check_manifest_release(
-        &self,
-        planned: &PlannedPublish,
-        query: &PublishQuery,
-        has_saved_plan: bool,
-    ) -> Result<(), ServiceError> {
+    fn check_manifest_release(&self, planned: &PlannedPublish, query: &PublishQuery) -> Result<(), ServiceError> {
         self.check_may_publish()?;
         self.log.check_may_log_release().map_err(PublishError::Halted)?;
         if let Some(seconds) = query.hold_s {
@@ -172,10 +172,6 @@ impl Publisher {
         }
         check_key_reaches_a_hub(planned)?;
 
-        // The approvals of a saved plan are checked when it is executed.
-        if !has_saved_plan {
-            check_second_person_approval(self, planned)?;
-        }
         Ok(check_quality(self, planned)?)
     }
 }

@@ -1,5 +1,7 @@
 //! Publishes alerts and messages without a hold window or review, marked at least as strictly as the object they refer to.
 
+use crate::publish::release::decide::Submission;
+use crate::publish::release::dispatch::submit_plans;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Marking;
 
@@ -7,7 +9,7 @@ use crate::error::ServiceError;
 use crate::order::PublishParameters;
 use crate::publish::plan::suppressed;
 use crate::publish::release::report::describe_outcome;
-use crate::publish::response::LeafState;
+use crate::publish::response::{LeafState, PublishedObject};
 use crate::publish::versions::history::PublishedVersion;
 use crate::publish::{
     PlannedPublish, Publisher, execute_plans, parse_single_object_with_warnings, plan_already_marked_object,
@@ -32,7 +34,24 @@ impl Publisher {
         planned.ok_or_else(|| ServiceError::internal("an object has no plan"))
     }
 
-    /// Releases a plan and waits for the log, unless it has something that is on the suppression list. It blocks.
+    /// Commits the plan of a follow-up's `document`, or lets it wait if it needs a second person. It blocks.
+    pub fn release_or_wait(
+        &self,
+        document: Vec<u8>,
+        mut planned: PlannedPublish,
+        parameters: &PublishParameters,
+        author: Option<u32>,
+    ) -> Result<PublishedObject, ServiceError> {
+        self.check_may_publish()?;
+        suppressed::screen_and_schedule_withdrawals(self, std::slice::from_mut(&mut planned), None)?;
+
+        let floor = planned.parsed.object.marking.clone();
+        let submission = Submission::immediate(parameters, author);
+        let mut response = submit_plans(self, &document.into(), vec![planned], submission, Some(&floor))?;
+        response.objects.pop().ok_or_else(|| ServiceError::internal("an object has no outcome"))
+    }
+
+    /// Releases a plan that cannot wait, and waits for the log, unless it has something that is on the suppression list. It blocks.
     ///
     /// Returns the state of the release's leaf, if it has one. Nothing leaves the hub while that is pending.
     pub fn release_now(
@@ -45,8 +64,10 @@ impl Publisher {
 
         let mut state = None;
         for outcome in execute_plans(self, vec![planned], parameters) {
-            let object = describe_outcome(self, outcome).map_err(|(_, error)| error)?;
-            state = object.release.map(|leaf| leaf.state);
+            match describe_outcome(self, outcome) {
+                (object, None) => state = object.release.map(|leaf| leaf.state),
+                (_, Some(error)) => return Err(error),
+            }
         }
         Ok(state)
     }

@@ -8,13 +8,10 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
-use cresset_provenance::queues::QueueNumber;
 
 use crate::catalog::ownership;
 use crate::catalog::stored_view::StoredViewError;
 use crate::log::halt::ReleaseHaltReason;
-use crate::publish::hold::queue;
-use crate::publish::hold::queue::{HeldPublish, HoldError};
 use crate::publish::intake::normalise;
 use crate::publish::intake::parsing::parse_and_mark;
 use crate::publish::{PublishError, Publisher, parse_and_mark_single_object};
@@ -113,14 +110,6 @@ impl Publisher {
     ) -> Result<Vec<CtiObject>, PublishError> {
         let objects = parse_and_mark(self, &self.policy.current_engine(), self.find_format(media_type), document)?;
         Ok(objects.into_iter().map(|parsed| parsed.object).collect())
-    }
-
-    pub fn list_held_publishes(&self) -> Result<Vec<(QueueNumber, HeldPublish)>, HoldError> {
-        queue::list(self)
-    }
-
-    pub fn cancel_held_publish(&self, number: QueueNumber) -> Result<HeldPublish, HoldError> {
-        queue::cancel(self, number)
     }
 
     /// The stored versions of an object, of any origin, oldest first; without those that are under review or dropped.

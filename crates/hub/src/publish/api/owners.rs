@@ -10,7 +10,6 @@ use cresset_provenance::StoreError;
 use crate::catalog::ownership::{Claimant, Owner, OwnershipResolver, ReplacedContent, load_accepted_versions};
 use crate::error::ServiceError;
 use crate::publish::Publisher;
-use crate::publish::hold::queue::{self, HoldError};
 
 /// An organisation's claim to own an object that it is about to publish.
 #[derive(Clone, Copy, Debug)]
@@ -50,7 +49,7 @@ impl Publisher {
 
     /// Whether the object, stored or on hold, belongs to another owner. That includes objects in another format, since each format
     /// has its own gateway and roles.
-    pub fn has_other_owner(&self, claim: &OwnershipClaim<'_>) -> Result<bool, HoldError> {
+    pub fn has_other_owner(&self, claim: &OwnershipClaim<'_>) -> Result<bool, StoreError> {
         let versions = load_accepted_versions(&self.store, &claim.object)?;
         if let Some(owner) = self.catalog.find_owner_of_versions(&versions)? {
             let is_other_format = versions.iter().any(|record| record.format != claim.media_type);
@@ -137,8 +136,8 @@ impl Publisher {
             .map(|content| content.id))
     }
 
-    fn is_on_hold(&self, object: &ObjectUuid) -> Result<bool, HoldError> {
-        Ok(queue::list(self)?.iter().flat_map(|(_, held)| &held.objects).any(|(held, _)| held == object))
+    fn is_on_hold(&self, object: &ObjectUuid) -> Result<bool, StoreError> {
+        Ok(self.review.find_unsent(object)?.is_some())
     }
 
     /// A UUID of version 4 for a new object of an organisation.

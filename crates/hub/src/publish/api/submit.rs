@@ -10,19 +10,21 @@ use data_encoding::BASE64;
 use crate::error::ServiceError;
 use crate::order::{OPERATORS, PublishParameters};
 use crate::policy::national;
-use crate::publish::hold::conflicts::StillHeld;
 use crate::publish::intake::normalise::{self, IntakeOptions};
 use crate::publish::intake::{destroy_by, related};
-use crate::publish::plan::{planner, repeat, suppressed};
+use crate::publish::plan::{planner, suppressed};
+use crate::publish::release::commit::add_new_entries;
+use crate::publish::release::decide::{Decision, Submission, build_entry};
 use crate::publish::release::dispatch::{
-    PublishCaller, forecast_affected_objects, mark_unreleased_for_storage, publish_as_service, publish_document,
+    PublishCaller, build_submission, decide_all, forecast_affected_objects, publish_as_service, publish_document,
 };
-use crate::publish::release::report::{describe_plan_with_engine, describe_planned_object};
+use crate::publish::release::report::describe_plan_with_engine;
 use crate::publish::request::{Lane, PublishQuery};
 use crate::publish::response::{EncodedPlanFile, PublishResponse, PublishedObject, RepublishEffect};
 use crate::publish::revise::republish;
 use crate::publish::versions::narrowing;
 use crate::publish::{self, PlannedPublish, PublishDocument, Publisher, derived};
+use crate::review::Cause;
 
 pub use crate::publish::release::dispatch::{PublishMode, ReleaseRequest};
 
@@ -133,7 +135,6 @@ impl Publisher {
             mode,
             publisher: user,
             hold_s: query.hold_s,
-            store_unreleased: false,
         }))
     }
 
@@ -143,8 +144,7 @@ impl Publisher {
         native: PublishDocument,
     ) -> Result<PublishResponse, ServiceError> {
         let mode = PublishMode::Order(PublishParameters::default());
-        self.release_or_hold(ReleaseRequest { native, mode, publisher: None, hold_s: None, store_unreleased: true })
-            .await
+        self.release_or_hold(ReleaseRequest { native, mode, publisher: None, hold_s: None }).await
     }
 
     /// Runs a file through intake, and returns it with `parameters` plus the resulting amendments and pinned
@@ -308,43 +308,60 @@ fn dry_run(
     user: Option<u32>,
     query: &PublishQuery,
 ) -> Result<PublishResponse, ServiceError> {
-    // Flag the objects that would bring back erased or withdrawn content.
     suppressed::flag_suppressed_plans(service, &mut plans, user)?;
-
-    // A refusal is an error for a single object, or if the plan is to be saved. Otherwise it is reported with its object.
-    if query.plan_out || plans.len() == 1 {
-        plans.iter().try_for_each(suppressed::check_content_and_inputs)?;
-        plans.iter().try_for_each(|planned| repeat::check_destroy_by(service, planned))?;
-    }
-
-    // Work out the effects on earlier versions, and on other stored objects.
-    mark_unreleased_for_storage(service, &mut plans)?;
-    for planned in &mut plans {
-        publish::attach_supersession_preview(service, planned, parameters)?;
-    }
     let mut forecasts =
         forecast_affected_objects(service, native, &plans, parameters, query.confirm_withdrawals)?.into_iter();
+    let plan = if query.plan_out { Some(encode_plan(service, &plans, parameters)?) } else { None };
 
-    // Describe each object, and warn of conflicts with publishes that are still waiting.
-    let mut objects = Vec::with_capacity(plans.len());
-    for planned in &plans {
+    let submission =
+        Submission { is_dry_run: true, ..build_submission(service, &plans, parameters, user, query.hold_s)? };
+    let mut decisions = decide_all(service, plans, submission)?;
+
+    // A refusal is an error for a single object, or if the plan is to be saved. Otherwise it is reported with its object.
+    if (query.plan_out || decisions.len() == 1)
+        && let Some(error) = decisions.iter_mut().find_map(|decision| decision.refusal.take())
+    {
+        return Err(error);
+    }
+
+    let mut objects = Vec::with_capacity(decisions.len());
+    for decision in &decisions {
         let mut affected = forecasts.next().unwrap_or_default();
         let own_effect =
-            narrowing::describe_withdrawals_caused_by_version(service, planned, RepublishEffect::Replaced)?;
+            narrowing::describe_withdrawals_caused_by_version(service, &decision.planned, RepublishEffect::Replaced)?;
         if !own_effect.withdrawn_from.is_empty() || !own_effect.derived.is_empty() {
             affected.insert(0, own_effect);
         }
-
-        let mut object = PublishedObject { affected, ..describe_planned_object(service, planned) };
-        if let Err(error) = repeat::check_destroy_by(service, planned) {
-            object.refused.get_or_insert(error.to_string());
-        }
-        objects.push(object);
+        objects.push(PublishedObject { affected, ..decision.describe(service) });
     }
-    StillHeld::find(service, &plans).add_warnings(&mut objects);
 
-    let plan = if query.plan_out { Some(encode_plan(service, &plans, parameters)?) } else { None };
+    if query.saves_plan {
+        save_in_waiting_room(service, native, decisions, submission)?;
+    }
     Ok(PublishResponse { objects, plan, hold: None })
+}
+
+/// Lets what a saved plan would release wait for approval, in place of earlier plans. Nothing else changes.
+fn save_in_waiting_room(
+    service: &Publisher,
+    native: &[u8],
+    mut decisions: Vec<Decision>,
+    submission: Submission<'_>,
+) -> Result<(), ServiceError> {
+    let mut outdated = Vec::new();
+    for decision in &mut decisions {
+        let planned = &mut decision.planned;
+        planned.causes.retain(|cause| cause.ends_at().is_none());
+        planned.causes.insert(0, Cause::Saved);
+
+        let releases = !planned.plan.releases_nothing() && !decision.is_repeat;
+        decision.entry = if releases { build_entry(service, planned, submission)? } else { None };
+        decision.number = None;
+        outdated.extend(decision.earlier.extract_if(.., |(_, waiting)| waiting.causes.contains(&Cause::Saved)));
+    }
+
+    add_new_entries(service, &mut decisions, &native.to_vec().into())?;
+    Ok(service.review.remove_waiting(&outdated)?)
 }
 
 /// Reads `--label` and `--distribution`.

@@ -3,6 +3,7 @@
 //! The direct views of a repeated publish are delivered again, because a recipient may have lost them in a restore and cannot fetch
 //! them. A recipient that has a view acknowledges it and stores nothing.
 
+use super::view_source::build_view_source;
 use std::collections::BTreeSet;
 
 use cresset_policy::DeliveryMode;
@@ -125,6 +126,56 @@ pub(in crate::publish) fn prepare_append<'a>(
     Ok(PrepareOutcome::Append(append))
 }
 
+/// The checks of [`prepare_append`] for a plan that is not committed now. Records what it would do to earlier versions, and
+/// returns whether it would change nothing.
+pub(in crate::publish) fn rehearse_append(
+    service: &Publisher,
+    planned: &mut PlannedPublish,
+    parameters: &PublishParameters,
+) -> Result<bool, PublishError> {
+    let mut records = service.store.catalog.object_records(&planned.plan.object)?;
+    let has_versions = !records.is_empty();
+    let previous = find_repeat(service, planned, &mut records)?;
+
+    let stores_version = notices::record_outdated_holders(service, planned, parameters)?;
+    restriction::set_superseded_views(service, planned)?;
+    if has_versions {
+        repeat::check_destroy_by(service, planned)?;
+    }
+
+    let is_new = if planned.plan.releases_nothing() { stores_version } else { previous.is_none() };
+    if is_new && has_versions {
+        build_view_source(service, planned, has_versions)?;
+    }
+    if is_new && !planned.plan.releases_nothing() {
+        check_quality(service, planned)?;
+    }
+    Ok(!is_new)
+}
+
+/// Looks for an earlier publish of exactly this, and fails if the version must not be published at all. Leaves this hub's
+/// own in `records`.
+fn find_repeat(
+    service: &Publisher,
+    planned: &mut PlannedPublish,
+    records: &mut Vec<ObjectRecord>,
+) -> Result<Option<PreviousPublish>, PublishError> {
+    let previous = find_previous_publish(service, planned)?;
+    records.retain(|record| record.origin == service.me);
+    if records.is_empty() {
+        return Ok(previous);
+    }
+
+    check_import_status_unchanged(service, planned)?;
+    check_not_withdrawn(planned, records)?;
+
+    // A file that differs only in formatting is a repeat too: take over the stored digest, and look again.
+    if previous.is_none() && adopt_digest_if_reformatted(service, planned)? {
+        return find_previous_publish(service, planned);
+    }
+    Ok(previous)
+}
+
 /// Takes the lock for new key grants if that is allowed and needed. `false` if a key is missing and may not be granted.
 fn lock_grants_or_check_keys<'a>(
     service: &'a Publisher,
@@ -156,24 +207,11 @@ fn plan_log_changes_and_redeliver(
     planned: &mut PlannedPublish,
     parameters: &PublishParameters,
 ) -> Result<LogChanges, PublishError> {
-    // Has exactly this been published before?
-    let mut previous = find_previous_publish(service, planned)?;
-    let releases_nothing = planned.plan.releases_nothing();
-
     // Read the records once: most objects of a feed are new, and each lookup costs a seek.
     let mut records = service.store.catalog.object_records(&planned.plan.object)?;
     let has_versions = !records.is_empty();
-    records.retain(|record| record.origin == service.me);
-
-    if !records.is_empty() {
-        check_import_status_unchanged(service, planned)?;
-    }
-    check_not_withdrawn(planned, &records)?;
-
-    // A file that differs only in formatting is a repeat too: take over the stored digest, and look again.
-    if has_versions && previous.is_none() && adopt_digest_if_reformatted(service, planned)? {
-        previous = find_previous_publish(service, planned)?;
-    }
+    let previous = find_repeat(service, planned, &mut records)?;
+    let releases_nothing = planned.plan.releases_nothing();
 
     // Work out who holds earlier versions, and who must be told of this one.
     let supersession = notices::plan_supersession(service, planned, parameters)?;
@@ -300,7 +338,7 @@ fn check_import_status_unchanged(service: &Publisher, planned: &PlannedPublish) 
 }
 
 /// Fails if policy requires a second person and none has approved exactly this release.
-pub(crate) fn check_second_person_approval(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
+fn check_second_person_approval(service: &Publisher, planned: &PlannedPublish) -> Result<(), PublishError> {
     planned.plan.audit.check_approval().map_err(|fault| {
         let rules = planned.plan.audit.second_person_rules(&service.policy.current_engine());
         PublishError::SecondPerson { fault, rules: rules.iter().map(|rule| rule.words.clone()).collect() }

@@ -252,9 +252,9 @@ pub(super) fn record_and_recheck_inputs(service: &Publisher, planned: &PlannedPu
     Ok(())
 }
 
-/// Records the sources of a version put on hold, so that a later version released before it inherits them. The sources of earlier
+/// Records the sources of a version that waits, so that a later version released before it inherits them. The sources of earlier
 /// versions are kept until its release, because it may be cancelled.
-pub(super) fn record_inputs_on_hold(service: &Publisher, planned: &PlannedPublish) -> Result<(), StoreError> {
+pub(super) fn record_inputs_while_waiting(service: &Publisher, planned: &PlannedPublish) -> Result<(), StoreError> {
     let Some(sources) = planned.derivation.sources().filter(|sources| !sources.is_empty()) else { return Ok(()) };
     let uuid = planned.plan.object;
     let version = planned.plan.version;

@@ -202,6 +202,8 @@ impl<'a> Planner<'a> {
             obstacle: None,
             suppressed: None,
             derivation: Derivation::None,
+            causes: Vec::new(),
+            is_edition: false,
             history: None,
             store_unreleased: false,
             is_kept: false,

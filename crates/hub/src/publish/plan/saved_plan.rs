@@ -15,7 +15,6 @@ use crate::error::ServiceError;
 use crate::inputs::DerivationInputs;
 use crate::log::two_person::{CONSOLE_USER_BIT, SignInMethod};
 use crate::order::PublishParameters;
-use crate::publish::intake::related;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 
 /// A plan with its publisher and approvers.
@@ -62,41 +61,11 @@ fn build_saved_object(planned: &PlannedPublish) -> Result<PlannedObject, Publish
     Ok(object)
 }
 
-/// Plans a document again, and fails if the result differs. Approvals are valid only under the roster that the
-/// approvers saw.
+/// Plans a document again, fails if the result differs from the saved plan, and attaches that plan's approvals.
 pub fn replan_and_require_unchanged(
     service: &Publisher,
     native: &[u8],
     approved: &ApprovedPlan,
-) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
-    replan_and_attach_approvals(service, native, approved, Markings::AsSaved)
-}
-
-/// Like [`replan_and_require_unchanged`], at the end of a hold window. A STIX document without approvals may inherit changed markings.
-pub(in crate::publish) fn replan_after_hold(
-    service: &Publisher,
-    native: &[u8],
-    approved: &ApprovedPlan,
-) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
-    let is_related =
-        related::format_has_cross_document_dependencies(service.find_format(approved.file.media_type.as_deref()));
-    let markings = if is_related && approved.approvers.is_empty() { Markings::MayChange } else { Markings::AsSaved };
-    replan_and_attach_approvals(service, native, approved, markings)
-}
-
-/// Whether a document may be marked differently from when its plan was saved.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Markings {
-    AsSaved,
-    MayChange,
-}
-
-/// Plans a document again, checks the result against the saved plan, and attaches that plan's approvals.
-fn replan_and_attach_approvals(
-    service: &Publisher,
-    native: &[u8],
-    approved: &ApprovedPlan,
-    markings: Markings,
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
     let ApprovedPlan { file, publisher, approvers } = approved;
 
@@ -117,7 +86,7 @@ fn replan_and_attach_approvals(
     }
 
     for (saved, current) in file.objects.iter().zip(&mut plans) {
-        check_against_saved_plan(approved, saved, current, markings)?;
+        check_against_saved_plan(approved, saved, current)?;
 
         // Name the publisher and the approvers in an object's audit record.
         if let Some(overrides) = &mut current.overrides {
@@ -136,21 +105,14 @@ fn check_against_saved_plan(
     approved: &ApprovedPlan,
     saved: &PlannedObject,
     current: &PlannedPublish,
-    markings: Markings,
 ) -> Result<(), PublishError> {
     current.derivation.check_not_refused()?;
 
-    // A difference is tolerated only if neither the roster nor the policy can have caused it.
-    let is_same_roster = current.roster == approved.file.roster;
-    let is_same_policy = current.plan.audit.bundles == saved.table.bundles;
-    let may_differ = markings == Markings::MayChange && is_same_roster && is_same_policy;
-    if !may_differ {
-        saved.compare(&current.plan, &current.parsed.object.native_digest)?;
-    }
+    saved.compare(&current.plan, &current.parsed.object.native_digest)?;
 
     // Approvals are valid only under the roster that the approvers saw.
     let is_approved = !approved.approvers.is_empty();
-    if !is_same_roster && (is_approved || current.plan.audit.needs_second_person()) {
+    if current.roster != approved.file.roster && (is_approved || current.plan.audit.needs_second_person()) {
         return Err(StalePlanError::Roster.into());
     }
     Ok(())

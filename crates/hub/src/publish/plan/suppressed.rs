@@ -7,10 +7,8 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 
-use crate::order::PublishParameters;
 use crate::publish::intake::numbering;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
-use crate::review::{self, ReviewCandidate};
 use crate::suppression::{ScreeningContext, SuppressionMatch};
 use crate::tables::Table;
 
@@ -134,24 +132,4 @@ fn find_less_restricted_version(service: &Publisher, later: &CtiObject) -> Resul
         }
     }
     Ok(None)
-}
-
-/// Opens review cases for the plans with open questions. Returns the cases to close once the publish has succeeded.
-pub(in crate::publish) fn open_review_cases(
-    service: &Publisher,
-    native: &[u8],
-    plans: &[PlannedPublish],
-    parameters: &PublishParameters,
-    user: Option<u32>,
-) -> Result<review::ResolvedCases, PublishError> {
-    // The queue must not keep what was erased or withdrawn.
-    let candidates =
-        plans.iter().filter(|planned| check_content_and_inputs(planned).is_ok()).map(|planned| ReviewCandidate {
-            format: service.find_format(Some(&planned.parsed.object.media_type)),
-            object: &planned.parsed.object,
-            plan: &planned.plan,
-            overrides: planned.overrides,
-            distribution: planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution),
-        });
-    Ok(review::open_review_cases(&service.review, native, &Vec::from_iter(candidates), parameters, user)?)
 }

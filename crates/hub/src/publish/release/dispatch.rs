@@ -12,19 +12,19 @@
 //!    - if it has an unknown retention class, or a retention tag on only part of an object;
 //!    - if an input that the caller names (an object that this one is derived from) is unknown, withdrawn or marked more strictly,
 //!      or there are too many;
-//!    - if a saved plan no longer gives the same result (a held STIX document without approvers may follow the markings
-//!      of its related objects, while roster and policy are unchanged);
+//!    - if a saved plan no longer gives the same result;
 //!    - if this hub is not in the roster, or the policy that the roster names is not in force.
 //! 3. **Forecast.** An operator learns which stored STIX objects the document changes. If it withdraws versions of more than five,
 //!    those withdrawals wait for the operator's confirmation, but only where every holder gets the successor. The publish
 //!    does not wait, and nothing waits for other callers. Refuses an operator's document that would end another hub's indicator.
-//! 4. **Hold or commit.** During a hold window the publish is only stored, and can be cancelled; it is planned and checked again when
-//!    it is due. A commit opens review cases for unclear units, encrypts each view, and appends the leaves. It refuses an object
+//! 4. **Decide** (`decide.rs`), where a dry run ends, and **commit** (`commit.rs`). An object with a cause, such as a missing approval
+//!    or a hold window, waits and is decided again when it leaves (`waiting.rs`). Any other is stored, also if no hub gets it: the
+//!    commit asks about its unclear units, encrypts each view, and appends the leaves. An object is refused
 //!    - that has erased or withdrawn content;
 //!    - that inherits an input from its earlier version which is withdrawn or marked more strictly;
 //!    - that belongs to another hub or came by transfer;
 //!    - whose version is withdrawn, outdated, or stored with other content or a later destroy-by time;
-//!    - that lacks a second person's approval which policy requires, fails a quality requirement, or is too large;
+//!    - that fails a quality requirement, is too large, or finds the waiting room full;
 //!    - if the log accepts nothing;
 //!    - if it has recipients, and releases are stopped or the roster lists this hub as suspended, removed or left (one
 //!      officer's temporary suspension only delays delivery);
@@ -36,39 +36,41 @@
 //! - A hub gets only the units that policy permits, and the log records that decision ahead of the views, in the same append.
 //! - A version has one content. Publishing it again to the same hubs is harmless.
 //! - A new version supersedes the earlier ones, also for hubs that may not have it.
-//! - In a commit, a refused object releases nothing and does not block the document's other objects. Before a hold,
-//!   only content, inputs, destroy-by time, approval, quality, the window's length and room in the queue are checked, and
-//!   one failure refuses the whole document. A document that releases nothing is never held.
+//! - A refused object releases nothing, and does not block the document's other objects.
+//! - A version that waits replaces its waiting predecessor, and what it takes away from a released one ends at once.
 //! - A version that is refused for erased content, but states a stricter TLP on an existing unit, still has the served
 //!   version withdrawn, if that unit has a UUID, lacks the erased content and needs no review.
 //!   Its other restrictions take effect only when it is published without that content.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use cresset_interop::Format;
 use cresset_interop::convert::to_stix;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::marking::Marking;
+use cresset_provenance::queues::QueueNumber;
 
-use super::report::{describe_held_publish, describe_outcome, describe_planned_object};
+use super::commit::{Committed, add_new_entries, commit};
+use super::decide::{Decision, Submission, decide};
+use super::report::describe_held_publish;
 use super::unconfirmed;
 use crate::activity::WriteAction;
 use crate::catalog::ownership::Owner;
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
-use crate::publish::hold::conflicts::StillHeld;
-use crate::publish::hold::queue;
 use crate::publish::intake::related;
 use crate::publish::limits::HOLD_SECONDS_MAX;
-use crate::publish::plan::{repeat, suppressed};
-use crate::publish::response::{AffectedObject, PublishResponse, PublishedObject};
-use crate::publish::{ApprovedPlan, PlannedPublish, PublishDocument, Publisher, derived};
+use crate::publish::plan::suppressed;
+use crate::publish::response::{AffectedObject, Outcome, PublishResponse};
+use crate::publish::{ApprovedPlan, PlannedPublish, PublishDocument, Publisher};
 use crate::{parallel, publish};
 
 /// Maximum planning attempts if the membership keeps changing.
 const ATTEMPTS: usize = 3;
+const SIGNING_POLL: Duration = Duration::from_millis(20);
 /// Maximum STIX ids that an error names.
 const NAMED_IDS_MAX: usize = 20;
 
@@ -90,8 +92,6 @@ pub struct ReleaseRequest {
     pub publisher: Option<u32>,
     /// Hold window in seconds; the configured one if absent.
     pub hold_s: Option<u64>,
-    /// Whether to store an object locally even if no other hub may receive it.
-    pub store_unreleased: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -111,7 +111,7 @@ impl ReleaseRequest {
         parameters: PublishParameters,
         publisher: Option<u32>,
     ) -> Self {
-        Self { native, mode: PublishMode::Order(parameters), publisher, hold_s: Some(0), store_unreleased: true }
+        Self { native, mode: PublishMode::Order(parameters), publisher, hold_s: Some(0) }
     }
 
     pub(in crate::publish) fn document_format<'s>(&self, service: &'s Publisher) -> &'s dyn Format {
@@ -229,6 +229,12 @@ pub(in crate::publish) fn publish_document(
         PublishCaller::Operator { .. } | PublishCaller::Service => service.check_may_publish()?,
     }
 
+    // The log of a restored hub may still grow, so wait before planning.
+    let deadline = Instant::now() + service.signing_wait;
+    while !service.log.writer.status().gate_open && Instant::now() < deadline {
+        std::thread::sleep(SIGNING_POLL);
+    }
+
     // Later STIX documents must be able to tell an object's own marking from the label that the operator added.
     // This record stays even if the document is refused.
     if related::format_has_cross_document_dependencies(request.document_format(service)) {
@@ -248,7 +254,7 @@ pub(in crate::publish) fn publish_document(
             unconfirmed::record_unconfirmed_withdrawals(service, &draft.plans, &affected)?;
         }
 
-        // 4. Put the plans on hold, or check, encrypt and log them now.
+        // 4. Let each object wait, or check, encrypt and log it now.
         let mut response = hold_or_commit(service, request, draft)?;
 
         // The forecast assumes that the object is published, so leave it out for a refused one.
@@ -261,31 +267,15 @@ pub(in crate::publish) fn publish_document(
     })
 }
 
-/// Holds or commits a planned document, and warns of publishes of the same versions that stay on hold.
+/// Decides on the objects of a planned document, and commits them.
 pub(in crate::publish) fn hold_or_commit(
-    service: &Publisher,
-    request: &ReleaseRequest,
-    draft: DocumentPlans,
-) -> Result<PublishResponse, ServiceError> {
-    let still_held = StillHeld::find(service, &draft.plans);
-    let mut response = hold_or_commit_with_retries(service, request, draft)?;
-    still_held.add_warnings(&mut response.objects);
-
-    let accepted = response.objects.iter().filter(|object| object.refused.is_none());
-    for uuid in accepted.filter_map(|object| ObjectUuid::parse_hyphenated(&object.uuid).ok()) {
-        service.log.activity.record_write(WriteAction::Published, uuid);
-    }
-    Ok(response)
-}
-
-fn hold_or_commit_with_retries(
     service: &Publisher,
     request: &ReleaseRequest,
     mut draft: DocumentPlans,
 ) -> Result<PublishResponse, ServiceError> {
     for _ in 1..ATTEMPTS {
         let membership = draft.membership.clone();
-        let result = hold_or_commit_once(service, request, draft);
+        let result = decide_and_commit(service, request, draft);
         let is_same_membership = Arc::ptr_eq(&membership, &service.membership.snapshot());
         if result.is_ok() || is_same_membership || matches!(request.mode, PublishMode::Plan(_)) {
             return result;
@@ -294,7 +284,7 @@ fn hold_or_commit_with_retries(
         // The membership changed before anything was released. Redo the plan and the hold window, as the new plan may release more.
         draft = DocumentPlans::plan_request(service, request)?;
     }
-    hold_or_commit_once(service, request, draft)
+    decide_and_commit(service, request, draft)
 }
 
 pub(in crate::publish) fn check_hold_time(seconds: u64) -> Result<(), ServiceError> {
@@ -307,121 +297,103 @@ pub(in crate::publish) fn check_hold_time(seconds: u64) -> Result<(), ServiceErr
     Ok(())
 }
 
-fn hold_or_commit_once(
+/// Says when the objects of a request may leave.
+pub(in crate::publish) fn build_submission<'a>(
     service: &Publisher,
-    request: &ReleaseRequest,
-    draft: DocumentPlans,
-) -> Result<PublishResponse, ServiceError> {
-    let DocumentPlans { plans, parameters, .. } = draft;
-    let window_s = match request.hold_s {
+    plans: &[PlannedPublish],
+    parameters: &'a PublishParameters,
+    user: Option<u32>,
+    hold_s: Option<u64>,
+) -> Result<Submission<'a>, ServiceError> {
+    let window_s = match hold_s {
         Some(requested) => requested,
         None if parameters.urgent => 0,
         None => service.checks.hold_window_s(plans.iter().map(|planned| &planned.quality)),
     };
     check_hold_time(window_s)?;
 
-    if window_s == 0 || plans.iter().all(|planned| planned.plan.releases_nothing()) {
-        return release_now(service, request, plans, &parameters);
-    }
-    put_on_hold(service, request, plans, &parameters, window_s)
+    Ok(Submission {
+        held_until: (window_s > 0).then(|| UnixSeconds(service.log.now().0 + window_s)),
+        awaits_signing: !service.log.writer.status().gate_open,
+        ..Submission::immediate(parameters, user)
+    })
 }
 
-/// Delays a publish by `window_s` seconds, so that a mistake can still be cancelled. The document is stored with
-/// its `plans`, policy's decisions on which hub gets which parts. The response says what will be sent, and when. If
-/// any object fails its checks, nothing is queued.
-fn put_on_hold(
+fn decide_and_commit(
     service: &Publisher,
     request: &ReleaseRequest,
-    mut plans: Vec<PlannedPublish>,
-    parameters: &PublishParameters,
-    window_s: u64,
+    draft: DocumentPlans,
 ) -> Result<PublishResponse, ServiceError> {
-    // The release checks these again, but only now can the publisher be told of a refusal.
-    for planned in &mut plans {
-        publish::attach_supersession_preview(service, planned, parameters)?;
-        suppressed::check_content_and_inputs(planned)?;
-        repeat::check_destroy_by(service, planned)?;
-        publish::check_second_person_approval(service, planned)?;
-        publish::check_quality(service, planned)?;
-    }
-    let objects = plans.iter().map(|planned| describe_planned_object(service, planned)).collect();
-
-    // Save the plan with the document, so that the release can tell whether it is out of date.
-    let saved_plan = match &request.mode {
-        PublishMode::Plan(approved) => ApprovedPlan::clone(approved),
-        PublishMode::Order(_) => ApprovedPlan {
-            file: publish::build_plan_file(service, &plans, parameters)?,
-            publisher: request.publisher,
-            approvers: BTreeSet::new(),
-        },
-    };
-    let (number, held) = queue::enqueue(service, &request.native.bytes(), saved_plan, window_s)?;
-
-    // Record now what the objects were made from, so that a later version that overtakes this one inherits those
-    // sources.
-    if parameters.derived_from.is_some() {
-        for planned in &plans {
-            derived::record_inputs_on_hold(service, planned)?;
-        }
-    }
-
-    Ok(PublishResponse { objects, plan: None, hold: Some(describe_held_publish(service, number, &held)) })
+    let submission = build_submission(service, &draft.plans, &draft.parameters, request.publisher, request.hold_s)?;
+    submit_plans(service, &request.native, draft.plans, submission, None)
 }
 
-/// Marks the versions that must be stored although they go to no hub. A dry run and a release both decide it here.
-pub(in crate::publish) fn mark_unreleased_for_storage(
+/// Takes the plans of a document through the last two stages. The refusal of its only object is an error; with several
+/// objects, the response reports each refusal. `floor` is the marking that a follow-up takes from its object.
+pub(in crate::publish) fn submit_plans(
     service: &Publisher,
-    plans: &mut [PlannedPublish],
-) -> Result<(), ServiceError> {
-    if !plans.iter().any(|planned| planned.plan.releases_nothing()) {
-        return Ok(());
-    }
-
-    // Store the stricter version if an earlier one is on hold, so that the earlier one is rejected when it becomes due.
-    let holds = queue::list(service).map_err(ServiceError::internal)?;
-    let on_hold: BTreeSet<_> = holds.into_iter().flat_map(|(_, held)| held.objects).collect();
-    for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
-        let earlier = (planned.plan.object, ObjectVersion(0))..(planned.plan.object, planned.plan.version);
-        planned.store_unreleased |= on_hold.range(earlier).next().is_some();
-        publish::hold::embargo::mark_for_storage_if_embargoed(service, planned);
-    }
-    Ok(())
-}
-
-/// Executes the plans of a document without a hold window. The refusal of its only object is an error; with several
-/// objects, the response reports each refusal.
-fn release_now(
-    service: &Publisher,
-    request: &ReleaseRequest,
-    mut plans: Vec<PlannedPublish>,
-    parameters: &PublishParameters,
+    document: &PublishDocument,
+    plans: Vec<PlannedPublish>,
+    submission: Submission<'_>,
+    floor: Option<&Marking>,
 ) -> Result<PublishResponse, ServiceError> {
-    // Store the review cases first, so that a crash loses none.
-    let resolved_cases =
-        suppressed::open_review_cases(service, &request.native.bytes(), &plans, parameters, request.publisher)?;
-
-    for planned in plans.iter_mut().filter(|planned| planned.plan.releases_nothing()) {
-        planned.store_unreleased |= request.store_unreleased;
+    let _locks = service.room.locks.lock(plans.iter().map(|planned| planned.plan.object).collect());
+    let mut decisions = decide_all(service, plans, submission)?;
+    for entry in decisions.iter_mut().filter_map(|decision| decision.entry.as_mut()) {
+        entry.floor = floor.cloned();
     }
-    mark_unreleased_for_storage(service, &mut plans)?;
+    add_new_entries(service, &mut decisions, document)?;
 
     // Only a retry reads the document again, so save memory while its views are encrypted.
-    request.native.compress_if_large_and_unshared();
+    document.compress_if_large_and_unshared();
+    let mut response = build_response(commit(service, decisions, submission.parameters)?)?;
 
-    let is_single_object = plans.len() == 1;
-    let mut objects = Vec::new();
-    let mut refused = BTreeSet::new();
-    for outcome in publish::execute_plans(service, plans, parameters) {
-        match describe_outcome(service, outcome) {
-            Ok(object) => objects.push(object),
-            Err((_, error)) if is_single_object => return Err(error),
-            Err((object, error)) => {
-                refused.extend(ObjectUuid::parse_hyphenated(&object.uuid));
-                objects.push(PublishedObject { refused: Some(error.to_string()), ..*object });
-            }
-        }
+    if submission.held_until.is_some() {
+        let numbers = response.objects.iter().filter(|object| object.causes.iter().any(|cause| cause == "hold"));
+        let entries = service.review.load_waiting(numbers.filter_map(|object| object.waiting.map(QueueNumber)))?;
+        response.hold = describe_held_publish(service, &entries);
     }
 
-    resolved_cases.close(&service.review, &refused)?;
-    Ok(PublishResponse { objects, plan: None, hold: None })
+    for object in response.objects.iter().filter(|object| object.outcome != Outcome::Refused) {
+        let Ok(uuid) = ObjectUuid::parse_hyphenated(&object.uuid) else { continue };
+        let leaves = object.hubs.iter().any(|hub| !hub.released.is_empty())
+            && (object.outcome != Outcome::Waiting || object.second_person.is_empty());
+        service.log.activity.record_write(if leaves { WriteAction::Published } else { WriteAction::Saved }, uuid);
+    }
+    Ok(response)
+}
+
+pub(in crate::publish) fn decide_all(
+    service: &Publisher,
+    plans: Vec<PlannedPublish>,
+    submission: Submission<'_>,
+) -> Result<Vec<Decision>, ServiceError> {
+    let decisions = parallel::PUBLISH.map(plans, |planned| decide(service, planned, submission));
+    Ok(decisions.into_iter().collect::<Result<_, _>>()?)
+}
+
+fn build_response(mut committed: Vec<Committed>) -> Result<PublishResponse, ServiceError> {
+    if let [(_, refusal)] = &mut committed[..]
+        && let Some(error) = refusal.take()
+    {
+        return Err(error);
+    }
+    Ok(PublishResponse { objects: committed.into_iter().map(|(object, _)| object).collect(), plan: None, hold: None })
+}
+
+/// Asks the questions of a document without storing it, so that other hubs keep the current version meanwhile.
+pub(in crate::publish) fn ask_without_storing(
+    service: &Publisher,
+    request: &ReleaseRequest,
+    draft: DocumentPlans,
+) -> Result<PublishResponse, ServiceError> {
+    let _locks = service.room.locks.lock(draft.plans.iter().map(|planned| planned.plan.object).collect());
+    let submission = Submission::immediate(&draft.parameters, request.publisher);
+    let mut decisions = decide_all(service, draft.plans, submission)?;
+    add_new_entries(service, &mut decisions, &request.native)?;
+
+    let mut replaced = Vec::from_iter(decisions.iter().flat_map(Decision::list_replaced_entries));
+    replaced.retain(|(_, waiting)| waiting.causes.is_empty());
+    service.review.remove_waiting(&replaced)?;
+    build_response(decisions.into_iter().map(|decision| (decision.describe(service), decision.refusal)).collect())
 }

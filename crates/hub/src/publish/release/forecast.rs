@@ -2,6 +2,7 @@
 //!
 //! That tells what [`republish`](crate::publish::revise::republish) would do after a publish, without storing anything.
 
+use crate::publish::supersede::{notices, restriction};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
@@ -20,9 +21,7 @@ use crate::publish::plan::suppressed;
 use crate::publish::response::{AffectedObject, RepublishEffect};
 use crate::publish::versions::history::{self, PublishedVersion};
 use crate::publish::versions::narrowing;
-use crate::publish::{
-    PlannedPublish, PublishError, Publisher, attach_supersession_preview, plan_already_marked_object,
-};
+use crate::publish::{PlannedPublish, PublishError, Publisher, plan_already_marked_object};
 use crate::review;
 
 /// Maximum simulated changes per document. In practice a document changes once or twice.
@@ -266,7 +265,11 @@ impl NextVersion {
             _ => None,
         };
         let planned = recalled.as_mut().unwrap_or(&mut self.planned);
-        attach_supersession_preview(service, planned, &self.parameters)?;
+        match notices::record_outdated_holders(service, planned, &self.parameters) {
+            Err(error) if error.is_transient() => return Err(error.into()),
+            // A refusal is reported when the plan is executed.
+            _ => restriction::set_superseded_views(service, planned)?,
+        }
 
         let objects = Graph::of(&planned.parsed.object.units).changed_ids(&self.stored.graph).into_iter().collect();
         Ok(AffectedObject { objects, ..narrowing::describe_withdrawals_caused_by_version(service, planned, effect)? })

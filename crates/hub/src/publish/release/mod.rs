@@ -1,6 +1,9 @@
-//! Takes a document through the other stages, and reports the result.
+//! The one way in: plans a document, decides on each object, commits it, and reports.
 
+pub(in crate::publish) mod commit;
+pub(in crate::publish) mod decide;
 pub(super) mod dispatch;
 pub(super) mod forecast;
 pub mod report;
 pub mod unconfirmed;
+pub mod waiting;

@@ -6,31 +6,26 @@ use std::sync::Arc;
 use cresset_policy::plan::HubPlan;
 use cresset_policy::plan::file::PlannedObject;
 use cresset_policy::{DeliveryMode, Engine, ReleaseAudit};
-use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::AppendResponse;
-use cresset_provenance::objects::ObjectStatus;
-use cresset_provenance::queues::QueueNumber;
 use smol_str::{SmolStr, ToSmolStr, format_smolstr};
 
 use crate::error::ServiceError;
-use crate::publish::hold::queue::HeldPublish;
 use crate::publish::queued::{QueueReason, QueuedRecipient};
 use crate::publish::response::{
     DeliveryMethod, EarlierVersion, HeldObject, HeldUnit, HoldResponse, HubRelease, LeafPosition, LeafState,
-    NotReleasedReason, PublishedObject, PublishedView, RuleDescription, UnclearUnits, UnitLabel,
+    NotReleasedReason, Outcome, PublishedObject, PublishedView, RuleDescription, UnclearUnits, UnitLabel,
 };
 use crate::publish::versions::narrowing::list_countries;
 use crate::publish::{ExecutionOutcome, PlannedPublish, Publisher, SubmittedPublish};
-use crate::review;
+use crate::review::Numbered;
 
 /// Describes a plan for the publisher, with the recipients that are not connected and any trouble with the journal.
 pub(crate) fn describe_planned_object(service: &Publisher, planned: &PlannedPublish) -> PublishedObject {
     let mut object = describe_plan_with_engine(&service.policy.current_engine(), planned);
-    if object.refused.is_none() {
-        object.queued = service.find_disconnected_recipients(planned);
-    }
+    object.queued = service.find_disconnected_recipients(planned);
 
     // Warn of what the journal has failed to record about a release.
     if planned.has_unjournaled_openings {
@@ -49,13 +44,6 @@ pub(crate) fn describe_planned_object(service: &Publisher, planned: &PlannedPubl
         );
     }
 
-    if let Some(reason) = &mut object.not_released
-        && let Some(command) = &mut reason.command
-        && command.contains(" ID ")
-        && let Ok(Some(number)) = review::find_open_case_number(&service.review, &planned.plan.object)
-    {
-        *command = command.replace(" ID ", &format!(" {} ", number.0));
-    }
     object
 }
 
@@ -77,12 +65,12 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         units: question.units,
     });
 
-    // Say now if it will be refused for erased or withdrawn content, or because of one of its sources.
-    let refusal = crate::publish::plan::suppressed::check_content_and_inputs(planned).err();
-
     PublishedObject {
         uuid: plan.object.hyphenated(),
         version: plan.version.0,
+        outcome: if plan.releases_nothing() { Outcome::Kept } else { Outcome::Shared },
+        causes: Vec::new(),
+        waiting: None,
         units: plan.units.len(),
         hubs: describe_hub_releases(&plan.hubs, &delivery_mode, &label_unit),
 
@@ -90,7 +78,7 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         queued: Vec::new(),
         views: Vec::new(),
         release: None,
-        refused: refusal.map(|error| error.to_string()),
+        refused: None,
 
         // What needs a person: parts for review, and rules that demand a second approval.
         unclear: unclear.collect(),
@@ -246,19 +234,20 @@ fn empty_unit_label(index: u32) -> UnitLabel {
     UnitLabel { position: index as usize, label: SmolStr::default(), tlp: SmolStr::default() }
 }
 
+/// Describes an executed plan, and returns its error if it was refused.
 pub(crate) fn describe_outcome(
     service: &Publisher,
     outcome: ExecutionOutcome,
-) -> Result<PublishedObject, (Box<PublishedObject>, ServiceError)> {
+) -> (PublishedObject, Option<ServiceError>) {
     let (planned, error) = match outcome {
-        ExecutionOutcome::Unreleased(planned) => return Ok(describe_planned_object(service, &planned)),
-        ExecutionOutcome::Refused(planned, error) => (planned, error.into()),
+        ExecutionOutcome::Unreleased(planned) => return (describe_planned_object(service, &planned), None),
+        ExecutionOutcome::Refused(planned, error) => (*planned, error.into()),
         ExecutionOutcome::Published(published) => match describe_published_object(service, &published) {
-            Ok(answer) => return Ok(answer),
-            Err(error) => (Box::new(published.planned), error),
+            Ok(object) => return (object, None),
+            Err(error) => (published.planned, error),
         },
     };
-    Err((Box::new(PublishedObject { queued: Vec::new(), ..describe_planned_object(service, &planned) }), error))
+    (describe_planned_object(service, &planned).into_refused(&error), Some(error))
 }
 
 /// Where the log writer has put an append, as far as that is known.
@@ -334,6 +323,7 @@ fn describe_published_object(
     let mut object = PublishedObject { views, release, ..describe_planned_object(service, &published.planned) };
 
     if append.state == LeafState::Repeated {
+        object.outcome = Outcome::Unchanged;
         object.queued =
             find_recipients_lacking_republished_object(service, &published.planned.plan.object, &object.views)?;
     }
@@ -357,29 +347,24 @@ fn find_recipients_lacking_republished_object(
     Ok(queued)
 }
 
-pub fn describe_held_publish(service: &Publisher, number: QueueNumber, held: &HeldPublish) -> HoldResponse {
-    let snapshot = service.membership.snapshot();
-
-    // Nothing is released before the due time.
-    let is_tried = held.refused.is_some() || held.due <= service.log.now();
-    let objects = held.objects.iter().map(|(uuid, version)| {
-        let is_released = is_tried && is_version_released(service, uuid, *version);
-        HeldObject { uuid: uuid.hyphenated(), version: version.0, out: is_released }
+/// Describes the entries of one publish as a hold. `None` if none of them is on hold or stopped.
+pub fn describe_held_publish(service: &Publisher, entries: &[Numbered]) -> Option<HoldResponse> {
+    let (number, first) =
+        entries.iter().find(|(_, waiting)| waiting.held_until().is_some() || waiting.stop_reason().is_some())?;
+    let objects = entries.iter().map(|(_, waiting)| HeldObject {
+        uuid: waiting.uuid.hyphenated(),
+        version: waiting.version.0,
+        out: false,
     });
+    let hubs = BTreeSet::from_iter(entries.iter().flat_map(|(_, waiting)| &waiting.hubs).copied());
 
-    HoldResponse {
-        id: number.0,
-        since: held.since.0,
-        due: held.due.0,
-        by: held.publisher,
+    Some(HoldResponse {
+        id: first.publish_id(*number),
+        since: first.since.0,
+        due: first.held_until().unwrap_or(first.since).0,
+        by: first.publisher,
         objects: objects.collect(),
-        recipients: list_countries(&snapshot, &held.hubs),
-        refused: held.refused.clone(),
-    }
-}
-
-/// Whether this hub has published a version and not withdrawn it. `false` if the store cannot be read.
-fn is_version_released(service: &Publisher, uuid: &ObjectUuid, version: ObjectVersion) -> bool {
-    let records = service.store.catalog.object_records(uuid).unwrap_or_default();
-    records.iter().any(|record| record.object.version == version && record.standing == ObjectStatus::Own)
+        recipients: list_countries(&service.membership.snapshot(), &hubs),
+        refused: entries.iter().find_map(|(_, waiting)| waiting.stop_reason()).map(str::to_owned),
+    })
 }

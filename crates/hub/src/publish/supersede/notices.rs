@@ -45,24 +45,20 @@ pub(in crate::publish) struct SupersessionNotice {
     pub(in crate::publish) planned: PlannedPublish,
 }
 
-/// Records in a plan which hubs would be left with an earlier version, without executing it.
+/// Records in a plan which hubs would be left with an earlier version, without executing it. Returns whether
+/// the version would be stored although it goes to nobody.
 pub(crate) fn record_outdated_holders(
     service: &Publisher,
     planned: &mut PlannedPublish,
     parameters: &PublishParameters,
-) -> Result<(), PublishError> {
-    let supersession = match plan_supersession(service, planned, parameters) {
-        Ok(supersession) => supersession,
-        Err(error) if error.is_transient() => return Err(error),
-        // Permanent errors are reported when the plan is executed.
-        Err(_) => SupersessionPlan::default(),
-    };
+) -> Result<bool, PublishError> {
+    let supersession = plan_supersession(service, planned, parameters)?;
     planned.is_kept_here =
         planned.plan.releases_nothing() && (supersession.stores_version || !supersession.notices.is_empty());
     planned.has_unknown_holders = supersession.has_unknown_holders;
     planned.earlier_holders = supersession.holders;
     planned.remaining_holders = repeat::find_holders_exceeding_plan(service, planned)?;
-    Ok(())
+    Ok(supersession.stores_version)
 }
 
 /// Works out how a version about to be published displaces the earlier ones. A hub that has an old version but may
@@ -110,8 +106,8 @@ pub(in crate::publish) fn plan_supersession(
 fn needs_local_copy(planned: &PlannedPublish, newest: Option<&ObjectRecord>) -> bool {
     match newest {
         Some(copy) if copy.object.version == planned.plan.version => copy.is_content_lost(),
-        Some(copy) if copy.object.version < planned.plan.version => true,
-        _ => planned.store_unreleased,
+        Some(copy) => copy.object.version < planned.plan.version,
+        None => planned.store_unreleased,
     }
 }
 

@@ -35,8 +35,7 @@ async fn publish_and_answer(
     answered.remembered.iter().for_each(|(_, answers)| answers.save(&queue.store, &uuid).unwrap());
     let native = answered.corrected.native.into();
     let terms = PublishMode::Order(case.order);
-    let request =
-        ReleaseRequest { native, mode: terms, publisher: Some(1_001), hold_s: Some(0), store_unreleased: false };
+    let request = ReleaseRequest { native, mode: terms, publisher: Some(1_001), hold_s: Some(0) };
     let published =
         publisher.release_or_hold(request).await.unwrap_or_else(|error| panic!("{format}: {error}")).objects.remove(0);
     assert_eq!((published.version, review::load_cases(queue).unwrap()), (answered.version.0, vec![]), "{format}");

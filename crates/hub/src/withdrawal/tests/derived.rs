@@ -15,8 +15,8 @@ use super::{event, id, is_served, replicate, two_hubs, withdraw};
 use crate::access::{AccessService, AccountId, DefaultPap, OutputTarget, Principal, Reader};
 use crate::error::ServiceError;
 use crate::publish::api::submit::{PublishMode, ReleaseRequest};
-use crate::publish::hold::queue;
 use crate::publish::response::PublishResponse;
+use crate::publish::waiting;
 use crate::review;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
@@ -195,12 +195,9 @@ async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn(
     withdraw(at, 1, Class::Error);
 
     hub.pass(600);
-    block_in_place(|| queue::release_due_held_publishes(&at.publisher)).unwrap();
-    let held = queue::list(&at.publisher).unwrap();
-    assert!(
-        matches!(held.as_slice(), [(_, one)] if one.refused.as_ref().unwrap().contains("was withdrawn")),
-        "{held:?}"
-    );
+    block_in_place(|| waiting::release_due(&at.publisher)).unwrap();
+    let held = at.publisher.review().list_unsent().unwrap();
+    assert!(matches!(held.as_slice(), [(_, one)] if one.stop_reason().unwrap().contains("was withdrawn")), "{held:?}");
 
     let mut refusals = Vec::new();
     for (number, plan) in plans {
@@ -212,8 +209,7 @@ async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn(
     };
     let native = labelled(30, 200, GREEN).into();
     let terms = PublishMode::Order(case.order);
-    let answered =
-        ReleaseRequest { native, mode: terms, publisher: Some(1_001), hold_s: Some(0), store_unreleased: false };
+    let answered = ReleaseRequest { native, mode: terms, publisher: Some(1_001), hold_s: Some(0) };
     refusals.extend(at.publisher.release_or_hold(answered).await.err());
 
     assert_eq!(refusals.iter().filter(|error| error.message.contains("was withdrawn")).count(), 2, "{refusals:?}");
@@ -232,7 +228,7 @@ async fn a_correction_that_overtakes_a_publish_on_hold_inherits_its_inputs() {
     share(at, 11, GREEN, None, &[1]).await;
     send(at, labelled(11, 200, GREEN), json!({ "derived_from": list(&[2]), "hold_s": 600 })).await.unwrap();
     hub.pass(600);
-    block_in_place(|| queue::release_due_held_publishes(&at.publisher)).unwrap();
+    block_in_place(|| waiting::release_due(&at.publisher)).unwrap();
     assert_eq!((inputs(at, 10), inputs(at, 11)), (vec![1], vec![2]));
 
     withdraw(at, 1, Class::Error);

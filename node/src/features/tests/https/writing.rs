@@ -1,7 +1,7 @@
 //! Drafts, contributions and new versions are visible only to their organisation until they are published.
 
 use cresset_gateway::storage::GatewayStorage;
-use cresset_hub::publish::hold;
+use cresset_hub::publish::waiting;
 use cresset_misp::contributions::{
     ContributionEntry, ContributionQueue, ContributionStatus, PublishContribution, RefuseContribution,
 };
@@ -304,7 +304,16 @@ impl Bench {
     }
 
     fn holds(&self) -> Vec<QueueNumber> {
-        hold::list(&self.alone.node.services.publisher).unwrap().into_iter().map(|(number, _)| number).collect()
+        self.alone
+            .node
+            .services
+            .publisher
+            .review()
+            .list_unsent()
+            .unwrap()
+            .into_iter()
+            .map(|(number, _)| number)
+            .collect()
     }
 }
 
@@ -328,7 +337,7 @@ async fn what_its_author_corrects_while_it_is_on_hold_does_not_go_out() {
     bench.done(&writer, &format!("/events/delete/{DRAFT}"), Value::Null).await;
     assert!(bench.holds().is_empty() && bench.view(&writer).await.is_none());
     bench.alone.pass(601);
-    hold::release_due_held_publishes(&bench.alone.node.services.publisher).unwrap();
+    waiting::release_due(&bench.alone.node.services.publisher).unwrap();
     assert!(bench.out().is_empty());
 }
 
@@ -350,7 +359,7 @@ async fn what_is_held_for_a_listed_value_keeps_its_document() {
         json!([{ "uuid": ATTRIBUTE, "type": "ip-dst", "category": "Network activity", "value": "8.8.8.8" }]);
     let added = bench.done(&writer, "/events/add", event).await;
     assert_eq!(added["Event"]["Contribution"]["state"], "on-hold", "{added}");
-    hold::cancel(&bench.alone.node.services.publisher, bench.holds()[0]).unwrap();
+    bench.alone.node.services.publisher.reject_waiting(&[bench.holds()[0]]).unwrap();
     assert_eq!(values(&bench.view(&writer).await.unwrap()), ["8.8.8.8"]);
     bench.done(&writer, &format!("/attributes/delete/{ATTRIBUTE}"), json!({})).await;
     bench.done(&writer, &format!("/events/publish/{DRAFT}"), Value::Null).await;
@@ -366,7 +375,7 @@ async fn an_old_copy_of_an_entry_destroys_no_new_draft() {
     bench.done(&writer, "/events/add", event(DRAFT, "First", "tlp:green")).await;
     let copy = bench.known().remove(0);
     bench.alone.pass(601);
-    hold::release_due_held_publishes(&parts.publisher).unwrap();
+    waiting::release_due(&parts.publisher).unwrap();
     assert_eq!(bench.out(), ["First"]);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second" })).await;
     let settled = bench.alone.node.contributions.refresh_hold_status(copy).unwrap().unwrap();

@@ -135,7 +135,7 @@ async fn a_lost_flag_needs_confirmation_and_a_refused_restriction_cancels_held_e
     let flagged = |host: u8| format!(r#"[{{"domain":"a.example","private":true}},{{"domain":"{host}.example"}}]"#);
     bench.send(flagged(1), query()).await.unwrap();
     bench.send(flagged(2), PublishQuery { hold_s: Some(600), ..query() }).await.unwrap();
-    let count_holds = || bench.hub.context.publisher.list_held_publishes().unwrap().len();
+    let count_holds = || bench.hub.context.publisher.review().list_unsent().unwrap().len();
 
     let unflagged = r#"[{"domain":"a.example"},{"domain":"1.example"}]"#;
     let error = bench.send(unflagged.to_owned(), query()).await.unwrap_err();

@@ -21,11 +21,9 @@ use crate::error::ServiceError;
 use crate::order::PublishParameters;
 use crate::parallel;
 use crate::publish::api::submit::{PreparedPublish, PublishMode, ReleaseRequest, parse_intake_options};
-use crate::publish::hold::queue;
 use crate::publish::intake::normalise::{self, ScreenedEdition};
-use crate::publish::plan::suppressed::{open_review_cases, schedule_outdated_withdrawal};
-use crate::publish::release::dispatch::{DocumentPlans, hold_or_commit};
-use crate::publish::release::report::describe_planned_object;
+use crate::publish::plan::suppressed::schedule_outdated_withdrawal;
+use crate::publish::release::dispatch::{DocumentPlans, ask_without_storing, hold_or_commit};
 use crate::publish::request::{Lane, PublishQuery};
 use crate::publish::response::{FeedChange, PublishResponse};
 use crate::publish::{OwnershipClaim, PlannedPublish, Publisher, parse_and_plan};
@@ -177,28 +175,18 @@ impl Submission {
         }
 
         service.check_may_publish()?;
-        let (draft, last_view) = self.plan_and_open_last(service, &request)?;
+        let (mut draft, last_view) = self.plan_and_open_last(service, &request)?;
         if self.can_wait_beside_last(service, &request, &draft.parameters)? {
-            // Open the edition's review case without storing it, so that other hubs keep the last one.
-            open_review_cases(service, &request.native.bytes(), &draft.plans, &draft.parameters, request.publisher)?
-                .close(&service.review, &BTreeSet::new())?;
+            let response = ask_without_storing(service, &request, draft)?;
             self.warnings.push("other hubs keep the last edition until the review is answered".to_owned());
 
-            let objects = draft.plans.iter().map(|planned| describe_planned_object(service, planned)).collect();
             let mut change = self.last.count_unchanged(service, &self.edition)?;
             change.counts.held = self.edition.values.len();
-            return Ok((PublishResponse { objects, plan: None, hold: None }, change));
+            return Ok((response, change));
         }
         let change = self.judge(service, &draft.plans, last_view)?;
-        let response = hold_or_commit(service, &request, draft)?;
-
-        // Once it is out, older editions that still wait must not follow it.
-        if let Some(released) = response.objects.iter().find(|object| object.release.is_some()) {
-            queue::cancel_or_refuse_matching_holds(service, |held| {
-                held.0 == self.edition.uuid && held.1.0 <= released.version
-            })?;
-        }
-        Ok((response, change))
+        draft.plans.iter_mut().for_each(|planned| planned.is_edition = true);
+        Ok((hold_or_commit(service, &request, draft)?, change))
     }
 
     /// Whether the edition waits only for new text, and restricts nothing that other hubs have. Fails if it looks broken.
@@ -304,9 +292,9 @@ impl Submission {
 
         // While the first edition is on hold, there is none to compare with.
         let may_restrict_first = self.last.record.is_none() && self.edition.label > Some(Tlp::Green);
-        let is_on_hold = queue::list(service)?.iter().any(|(_, held)| held.objects.iter().any(|held| held.0 == feed));
+        let is_on_hold = service.review.find_unsent(&feed)?.is_some();
         if is_on_hold && (is_stricter || may_restrict_first) {
-            queue::cancel_or_refuse_matching_holds(service, |held| held.0 == feed)?;
+            service.end_waiting(&feed, ObjectVersion(u64::MAX))?;
             effects += "; the editions on hold are cancelled, because it may restrict them";
         }
 

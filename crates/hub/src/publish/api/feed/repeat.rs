@@ -2,6 +2,8 @@
 //!
 //! An edition replaces the last one even if only its options are stricter.
 
+use crate::publish::release::decide::add_entry_to_report;
+use crate::review::Numbered;
 use std::collections::BTreeSet;
 
 use cresset_policy::{Engine, HubPrincipal, ReleaseAudit};
@@ -15,7 +17,6 @@ use crate::order::{PublishParameters, find_destruction_deadline};
 use crate::policy::to_hub_principal;
 use crate::publish::Publisher;
 use crate::publish::commit::prepare;
-use crate::publish::hold::queue;
 use crate::publish::intake::{destroy_by, numbering};
 use crate::publish::release::report::describe_held_publish;
 use crate::publish::response::{PublishResponse, PublishedObject};
@@ -34,7 +35,7 @@ pub(super) fn answer_or_redeliver_repeated_edition(
 ) -> Result<Option<PublishResponse>, ServiceError> {
     let engine = service.policy.current_engine();
     let object = PublishedObject { uuid: uuid.hyphenated(), version: version.0, ..PublishedObject::default() };
-    let response = PublishResponse { objects: vec![object], plan: None, hold: None };
+    let mut response = PublishResponse { objects: vec![object], plan: None, hold: None };
 
     // It is the `last` published edition. If an operator repeats it, its direct deliveries are also queued again.
     if let Some(record) = last.filter(|record| record.object.version == version) {
@@ -43,18 +44,16 @@ pub(super) fn answer_or_redeliver_repeated_edition(
     }
 
     // The waiting publish of this edition to the same recipients. None counts if the request wants no wait (`hold_s` of 0).
-    for (number, held) in queue::list(service)? {
-        let is_waiting = held.refused.is_none() && held.objects == [(uuid, version)];
-        if hold_s == Some(0) || !is_waiting {
-            continue;
-        }
-
-        let Some((plan, _)) = queue::load_plan_and_document(service, number)? else { continue };
-        if plan.objects.iter().all(|object| release_matches_policy_and_addressing(&object.table, &engine, parameters)) {
-            return Ok(Some(PublishResponse { hold: Some(describe_held_publish(service, number, &held)), ..response }));
-        }
+    let is_same = |(_, waiting): &Numbered| {
+        waiting.version == version && waiting.order == parameters.without_amendments() && waiting.leaves_at().is_some()
+    };
+    let Some(entry) = service.review.find_unsent(&uuid)?.filter(is_same) else { return Ok(None) };
+    if hold_s == Some(0) {
+        return Ok(None);
     }
-    Ok(None)
+
+    response.objects.iter_mut().for_each(|object| add_entry_to_report(object, Some(entry.0), Some(&entry.1)));
+    Ok(Some(PublishResponse { hold: describe_held_publish(service, &[entry]), ..response }))
 }
 
 /// Whether a release has recipients, and was decided under the current policy with the requested addressing.
@@ -127,17 +126,7 @@ pub(super) fn force_new_version_if_stricter(
     let Some((version, _)) = numbering::load_assigned_version(service, &feed)? else { return Ok(false) };
     let version = ObjectVersion(version);
 
-    // Holds come first, so that one that is released meanwhile is found among the copies.
     let mut is_stricter = false;
-    for (number, held) in queue::list(service)? {
-        if held.refused.is_none()
-            && held.objects == [(feed, version)]
-            && let Some((plan, _)) = queue::load_plan_and_document(service, number)?
-        {
-            is_stricter |=
-                plan.objects.iter().any(|object| is_stricter_than_release(service, parameters, &object.table));
-        }
-    }
 
     for copy in load_own_versions(&service.catalog, &feed)?.iter().filter(|copy| copy.object.version == version) {
         is_stricter |= match load_recipients(&service.catalog, copy)? {

@@ -34,7 +34,6 @@ async fn what_a_second_plan_releases_can_be_taken_back_as_well() {
         mode: PublishMode::Order(hub.resolve_parameters(&query).unwrap()),
         publisher: ALICE,
         hold_s: None,
-        store_unreleased: false,
     };
 
     let lu = hub.membership.snapshot().roster.find("LU").unwrap().id;

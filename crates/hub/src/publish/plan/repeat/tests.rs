@@ -152,19 +152,19 @@ async fn other_recipients_are_added_and_the_remaining_holders_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stricter_options_name_the_publish_that_stays_on_hold() {
+async fn stricter_options_replace_a_publish_on_hold() {
     let hub = TestHub::start(|_| ()).await;
     let file = event(1, 100, "tlp:amber", "tlp:amber");
-    publish(&hub, &file, json!({ "to": "EE,LU", "hold_s": 600 })).await;
-    let undo = format!("`cresset publish undo {}`", hub.services.publisher.list_held_publishes().unwrap()[0].0.0);
+    let count_recipients =
+        || Vec::from_iter(hub.services.review.list_unsent().unwrap().iter().map(|held| held.1.hubs.len()));
 
-    for (query, is_stricter) in [
-        (json!({ "to": "EE,LU", "dry_run": true }), false),
-        (json!({ "to": "EE,LU", "retention": "7d", "dry_run": true }), true),
-        (json!({ "to": "EE", "hold_s": 600 }), true),
-        (json!({ "to": "EE", "hold_s": 0 }), true),
+    for (query, waiting) in [
+        (json!({ "to": "EE,LU", "hold_s": 600 }), vec![2]),
+        (json!({ "to": "EE", "dry_run": true }), vec![2]),
+        (json!({ "to": "EE", "hold_s": 600 }), vec![1]),
+        (json!({ "to": "EE", "hold_s": 0 }), vec![]),
     ] {
-        let warnings = publish(&hub, &file, query.clone()).await.warnings;
-        assert_eq!(warnings.iter().any(|warning| warning.contains(&undo)), is_stricter, "{query}");
+        publish(&hub, &file, query.clone()).await;
+        assert_eq!(count_recipients(), waiting, "{query}");
     }
 }

@@ -329,7 +329,7 @@ fn republish_if_changed(
     // A version that is neither stored nor deliberately delayed (on hold) still waits for its signature. Remember
     // it for the check above.
     let stored = service.catalog.current_version(uuid)?.live().filter(|record| record.object.version == version);
-    if stored.is_none() && response.hold.is_none() {
+    if stored.is_none() && !response.is_unsent() {
         service.related.progress.lock().issued.insert(*uuid, version);
     }
     Ok(stored.map(|record| RepublishedVersion { record, is_partial }))
@@ -390,7 +390,7 @@ fn publish_next_version(
     Ok((response, is_partial))
 }
 
-/// Releases a stricter version at once. If that is blocked, for example by a missing approval, the version goes to nobody, because
+/// Releases a stricter version at once. If that is blocked, the version goes to nobody, because
 /// the restriction cannot wait.
 fn release_stricter_version_or_recall(
     service: &Publisher,

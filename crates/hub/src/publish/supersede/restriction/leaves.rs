@@ -127,12 +127,16 @@ pub(crate) fn retry_journaling(service: &Publisher) -> Result<(), StoreError> {
 
 /// The state of the leaves that a decision needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Leaves {
+pub(super) enum Leaves {
     Signed,
     Outstanding,
 }
 
-fn journal_superseded_scope(service: &Publisher, mut scope: SupersededScope, leaves: Leaves) -> Result<(), StoreError> {
+pub(super) fn journal_superseded_scope(
+    service: &Publisher,
+    mut scope: SupersededScope,
+    leaves: Leaves,
+) -> Result<(), StoreError> {
     let store = &service.store;
     let earlier = SupersededScope::load_decided(store, &scope.uuid)?;
     if let Some(earlier) = &earlier {

@@ -28,24 +28,29 @@ use crate::catalog::ownership::{load_own_versions, load_release_tables};
 use crate::catalog::superseded::{SupersededScope, SupersededViews};
 use crate::catalog::views::reorder_container_first;
 use crate::membership::MembershipSnapshot;
-use crate::order::PublishParameters;
 use crate::publish::class_index::ClassIndex;
 use crate::publish::derived::find_missing_restriction;
-use crate::publish::supersede::notices;
 use crate::publish::versions::narrowing::{group_released_classes_by_hub, hash_unit_identity};
-use crate::publish::{PlannedPublish, PublishError, Publisher};
+use crate::publish::{PlannedPublish, Publisher};
 
 pub(crate) use leaves::{build_supersession_leaves, find_views_to_supersede, retry_journaling};
 pub(in crate::publish) use leaves::{build_supersession_leaves_for_plan, journal_supersession};
 
-/// Records in a plan what it would do to earlier versions, without executing it.
-pub(crate) fn attach_supersession_preview(
+/// Ends the earlier versions at once if a version that waits is stricter, or leaves out one of their recipients.
+///
+/// The plan must already say who holds them.
+pub(in crate::publish) fn supersede_ahead_of_version(
     service: &Publisher,
     planned: &mut PlannedPublish,
-    parameters: &PublishParameters,
-) -> Result<(), PublishError> {
-    notices::record_outdated_holders(service, planned, parameters)?;
-    Ok(set_superseded_views(service, planned)?)
+) -> Result<(), StoreError> {
+    // A notice is a version too, and would take the number that the waiting one may need.
+    let holders = planned.earlier_holders.clone();
+    planned.earlier_holders.iter_mut().for_each(|holders| holders.notified = false);
+    set_superseded_views(service, planned)?;
+    planned.earlier_holders = holders;
+
+    let Some(superseded) = &planned.superseded else { return Ok(()) };
+    leaves::journal_superseded_scope(service, superseded.scope.clone(), leaves::Leaves::Outstanding)
 }
 
 /// Sets [`PlannedPublish::superseded`]. The plan must already say who gets a notice.

@@ -9,8 +9,8 @@ use super::*;
 use crate::catalog::{Catalog, CatalogCounters, Follower};
 use crate::order::PublishParameters;
 use crate::publish::api::submit::{PublishMode, ReleaseRequest};
-use crate::publish::hold::queue;
 use crate::publish::release::dispatch;
+use crate::publish::waiting;
 use crate::publish::{MarkingAnswers, OwnershipClaim, plan_already_marked_object};
 use crate::review;
 use crate::startup::fixture::settled_counters;
@@ -105,7 +105,7 @@ async fn a_publish_on_hold_obeys_what_is_stored_meanwhile() {
     hubs.send(bundle.to_string(), PublishQuery { hold_s: Some(60), ..PublishQuery::default() }).await;
     hubs.publish(&[victim], None).await;
     hubs.origin.pass(60);
-    block_in_place(|| queue::release_due_held_publishes(&hubs.origin.services.publisher)).unwrap();
+    block_in_place(|| waiting::release_due(&hubs.origin.services.publisher)).unwrap();
     hubs.replicate();
     hubs.assert_serves(SET, &[&indicator]);
     assert!(!hubs.has_text("Zq1", true));
@@ -114,7 +114,7 @@ async fn a_publish_on_hold_obeys_what_is_stored_meanwhile() {
     let bundle = hubs.bundle(&[later(&indicator, RED), SET.indicator(4, GREEN, "other.example.org")]);
     hubs.send(bundle.to_string(), PublishQuery { hold_s: Some(60), ..PublishQuery::default() }).await;
     hubs.origin.pass(60);
-    block_in_place(|| queue::release_due_held_publishes(&hubs.origin.services.publisher)).unwrap();
+    block_in_place(|| waiting::release_due(&hubs.origin.services.publisher)).unwrap();
     hubs.until(|hubs| !hubs.has_text("open.example.org", false)).await;
 }
 
@@ -211,11 +211,11 @@ async fn a_change_that_restricts_and_releases_restricts_at_once_and_releases_aft
         hubs.send(bundle, PublishQuery { hold_s: Some(0), ..PublishQuery::default() }).await;
     }
     hubs.assert_serves(SET, &[&other]);
-    hubs.until(|hubs| !queue::list(&hubs.origin.services.publisher).unwrap().is_empty()).await;
+    hubs.until(|hubs| !hubs.origin.services.publisher.review().list_unsent().unwrap().is_empty()).await;
     assert!(!hubs.has_text("waiting.example.org", true));
 
     hubs.origin.pass(60);
-    block_in_place(|| queue::release_due_held_publishes(&hubs.origin.services.publisher)).unwrap();
+    block_in_place(|| waiting::release_due(&hubs.origin.services.publisher)).unwrap();
     hubs.replicate();
     hubs.assert_serves(SET, &[&waiting, &other]);
 }
@@ -250,7 +250,7 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
             .unwrap();
         let native = native.into();
         let terms = PublishMode::Order(order);
-        let request = ReleaseRequest { native, mode: terms, publisher: None, hold_s: None, store_unreleased: false };
+        let request = ReleaseRequest { native, mode: terms, publisher: None, hold_s: None };
         let again = block_in_place(|| dispatch::publish_as_service(&publisher, &request)).unwrap();
         drop(locked);
         assert_eq!(again.objects[0].version, stored + 2);

@@ -1,0 +1,141 @@
+//! Moves into the waiting room what releases up to 0.5.0 kept elsewhere: publishes on hold, and objects under embargo.
+
+use std::collections::BTreeSet;
+
+use cresset_policy::plan::approval::Approver;
+use cresset_policy::plan::file::PlanFile;
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_provenance::queues::{Queue, QueueNumber};
+use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
+
+use crate::catalog::ownership::load_release_table;
+use crate::catalog::{Query, extract_short_title};
+use crate::inputs::DerivationInputs;
+use crate::order::{PublishParameters, allows_private_matching, find_destruction_deadline};
+use crate::publish::Publisher;
+use crate::review::{Cause, RESTORED, Waiting};
+
+const HOLDS_MAX: usize = 1_000;
+const ENTRY_BYTES_MAX: usize = 32 << 20;
+
+/// An entry of the queue of holds. Its document is the length of its plan, the plan, and what was published.
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct HeldPublish {
+    #[n(0)]
+    objects: Vec<(ObjectUuid, ObjectVersion)>,
+    #[n(1)]
+    hubs: BTreeSet<HubId>,
+    #[n(2)]
+    since: UnixSeconds,
+    #[n(3)]
+    due: UnixSeconds,
+    #[n(4)]
+    publisher: Option<u32>,
+    #[n(5)]
+    approvers: BTreeSet<Approver>,
+    #[n(6)]
+    refused: Option<String>,
+}
+
+fn list_holds(store: &Store) -> Result<Vec<(QueueNumber, HeldPublish)>, StoreError> {
+    let rows = store.queues.list(Queue::Hold, HOLDS_MAX)?.into_iter();
+    Ok(rows.filter_map(|(number, entry)| Some((number, codec::decode(&entry, ENTRY_BYTES_MAX).ok()?))).collect())
+}
+
+/// Stops the holds of a restored backup before they are moved.
+pub(crate) fn stop_restored_holds(store: &Store) -> Result<(), StoreError> {
+    for (number, mut held) in list_holds(store)? {
+        held.refused.get_or_insert_with(|| RESTORED.to_owned());
+        store.queues.replace_entry(Queue::Hold, number, &codec::encode(&held))?;
+    }
+    Ok(())
+}
+
+pub(super) fn move_to_waiting_room(publisher: &Publisher) -> Result<Vec<u8>, StoreError> {
+    let store = publisher.store();
+    for (number, held) in list_holds(store)? {
+        let packed = match store.queues.document(Queue::Hold, number) {
+            // Its key was destroyed when it was released or cancelled.
+            Err(error) if error.is_of_one_payload() => None,
+            packed => packed?,
+        };
+
+        match packed.as_ref().and_then(|packed| convert_hold(publisher, &held, packed)) {
+            Some(entries) => drop(publisher.review().add_waiting(&entries)?),
+            None => tracing::error!(number = number.0, "a publish on hold cannot be read; publish it again"),
+        }
+        store.queues.remove(Queue::Hold, &[number])?;
+    }
+
+    publisher.review().add_waiting(&find_embargoed_versions(publisher)?)?;
+    Ok(vec![1])
+}
+
+/// One entry for each object of a hold, with its text.
+fn convert_hold<'d>(publisher: &Publisher, held: &HeldPublish, packed: &'d [u8]) -> Option<Vec<(Waiting, &'d [u8])>> {
+    let (length, rest) = packed.split_first_chunk::<8>()?;
+    let (plan, native) = rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)?;
+    let plan = PlanFile::from_bytes(plan).ok()?;
+
+    let format = publisher.find_format(plan.media_type.as_deref());
+    let texts = format.split(native).ok()?;
+    let objects = publisher.parse_marked_objects(plan.media_type.as_deref(), native).ok()?;
+
+    let mut entries = Vec::new();
+    for (position, (saved, object)) in (0..).zip(plan.objects.iter().zip(objects)) {
+        let order = PublishParameters {
+            media_type: plan.media_type.clone(),
+            derived_from: DerivationInputs::from_plan(&plan).map(Box::new),
+            matchable: allows_private_matching(&saved.table),
+            ..PublishParameters::from_release_audit(&saved.table, None).without_amendments()
+        };
+        let first_person = if held.approvers.is_empty() { None } else { held.publisher };
+
+        let waiting = Waiting {
+            title: extract_short_title(format.schema(), &object.units),
+            causes: [Cause::Hold(held.due)].into_iter().chain(held.refused.clone().map(Cause::Stopped)).collect(),
+            overrides: saved.overrides.map(|overrides| cresset_policy::Overrides { user: held.publisher, ..overrides }),
+            publisher: held.publisher,
+            tlp: saved.table.classes.iter().map(|class| class.tlp).max(),
+            hubs: held.hubs.clone(),
+            approval: first_person.map(|user| saved.approval(plan.roster, user, &held.approvers)),
+            position,
+            destroy_by: find_destruction_deadline(&saved.table),
+            ..Waiting::new((saved.table.object, saved.table.version), order, held.since)
+        };
+        entries.push((waiting, *texts.get(&object.native_digest)?));
+    }
+    Some(entries)
+}
+
+/// The current versions that went to no hub, and were under embargo when they were published.
+fn find_embargoed_versions(publisher: &Publisher) -> Result<Vec<(Waiting, &'static [u8])>, StoreError> {
+    let catalog = publisher.catalog();
+    let mut entries = Vec::new();
+    for media_type in catalog.formats.media_types().filter(|name| publisher.find_format(Some(name)).waits_for_embargo())
+    {
+        let query = Query { format: Some(media_type.to_owned()), origins: vec![publisher.me()], ..Query::default() };
+        for record in catalog.scan(&query) {
+            let record = record?;
+            let Some(table) = load_release_table(catalog, &record)? else { continue };
+            let end = table.container_class().and_then(|class| table.classes.get(class as usize)?.not_before);
+            let Some(end) = end.filter(|end| table.situation.now < *end) else { continue };
+            if !table.groups_of_recipients().is_empty() {
+                continue;
+            }
+
+            let order = PublishParameters {
+                media_type: Some(media_type.to_owned()),
+                ..PublishParameters::from_release_audit(&table, None).without_amendments()
+            };
+            let waiting =
+                Waiting::for_stored_version((table.object, table.version), order, Cause::Embargo(end), record.stored);
+            let tlp = table.classes.iter().map(|class| class.tlp).max();
+            entries.push((Waiting { title: record.title, tlp, ..waiting }, [].as_slice()));
+        }
+    }
+    Ok(entries)
+}
