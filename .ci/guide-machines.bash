@@ -158,7 +158,7 @@ cresset-pki() {
 cresset() {
   if [ "$1 ${2:-} ${3:-}" = "hub enrol request" ]; then set -- "$@" --so-pin-file pin; fi
   if [ "$1 ${2:-}" = "roster consent" ]; then second_operator "$@"; fi
-  if [ "$1 ${2:-} ${3:-}" = "review plan approve" ]; then
+  if [ "$1 ${2:-} ${3:-}" = "review plan approve" ] || [[ $* == "inbox approve --cause second-person:"* ]]; then
     as_somebody_else "$@"
     return
   fi
