@@ -178,12 +178,14 @@ impl Publisher {
         Ok(plan)
     }
 
+    /// Whether the two-person rule counts this user. The configuration may leave out Unix users.
+    pub(in crate::publish) fn counts_as_person(&self, user: u32) -> bool {
+        user & CONSOLE_USER_BIT != 0 || self.policy.second_person.accepts_method(SignInMethod::UnixUser)
+    }
+
     /// The stored approvals of a plan.
     pub fn load_approvals(&self, plan: &PlanDigest) -> Result<Vec<PlanApproval>, ServiceError> {
-        // Ignore approvals by Unix users if the configuration no longer allows them.
-        let is_allowed = |approval: &PlanApproval| {
-            approval.by.user & CONSOLE_USER_BIT != 0 || self.policy.second_person.accepts_method(SignInMethod::UnixUser)
-        };
+        let is_allowed = |approval: &PlanApproval| self.counts_as_person(approval.by.user);
 
         // Damaged rows are ignored.
         Ok(self

@@ -385,7 +385,8 @@ fn plan_stored_version(
 
 /// Gives a plan the approval that still covers it, and adds that of `approver`.
 ///
-/// A machine is no first person, or one operator with an API key would be both. So its first approver counts as publisher.
+/// A machine is no first person, or one operator with an API key would be both. So its first approver counts as publisher,
+/// as does that of a Unix user where those do not count.
 fn attach_approval(
     service: &Publisher,
     planned: &mut PlannedPublish,
@@ -401,7 +402,7 @@ fn attach_approval(
         && audit.needs_second_person()
     {
         let saved = PlannedObject::new(&planned.plan, &planned.parsed.object.native_digest, random_bytes()?);
-        let first = waiting.publisher.unwrap_or(user);
+        let first = waiting.publisher.filter(|publisher| service.counts_as_person(*publisher)).unwrap_or(user);
         let approval = approval.get_or_insert_with(|| saved.approval(planned.roster, first, &BTreeSet::new()));
         if user != approval.publisher && approval.approvers.is_empty() {
             approval.approvers.push(Approver { user, at: service.log.now() });
