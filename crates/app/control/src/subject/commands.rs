@@ -197,7 +197,11 @@ fn erase_or_rectify(
     let report = send_erase_requests(client, &template, items, &objects)?;
 
     let exit_code = choose_exit_code(rest, &found, &report);
-    let summary = if has_work { render_erasure(&report) } else { "Nothing was changed.".to_owned() };
+    let summary = match rest {
+        _ if has_work => render_erasure(&report),
+        RemainderAction::Replace(_) => "Nothing was changed.".to_owned(),
+        _ => "Nothing had to be erased. This hub refuses the value from now on.".to_owned(),
+    };
     output.print(&SubjectChangeReport { found, done: Some(report) }, |_| summary);
     Ok(exit_code)
 }
@@ -251,9 +255,11 @@ fn send_erase_requests(
     items: &[SubjectDataItem],
     objects: &[&String],
 ) -> Result<ErasureReport, CommandError> {
-    // One request covers all items, and one each object.
+    // One request covers all items, and one each object. A value that is not found may still be on its way, so an erasure
+    // always sends a request, which suppresses it.
     let mut requests = Vec::new();
-    if !items.is_empty() {
+    let is_correction = matches!(template.rest, RemainderAction::Replace(_));
+    if !items.is_empty() || (objects.is_empty() && !is_correction) {
         requests.push(SubjectEraseRequest { items: items.iter().cloned().collect(), ..template.clone() });
     }
     for &uuid in objects {

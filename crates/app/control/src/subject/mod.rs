@@ -99,7 +99,7 @@ impl SubjectRequests {
         let reason = validate_operator_reason(request.reason.clone())?;
         let erasure = self.subjects.erase_or_correct_value(&request, uid)?;
         let mut erased: Vec<String> = erasure.objects.iter().map(|object| object.uuid.clone()).collect();
-        if !erasure.items.is_empty() {
+        if !erasure.items.is_empty() || erased.is_empty() {
             erased.push(format!("{} other items", erasure.items.len()));
         }
         let action = format!("answer a data subject: {}", erased.join(", "));
