@@ -65,7 +65,7 @@ impl AlertService {
         let Some(draft) = self.draft_entry_for_more_hubs(reader, case, &opened, &recipients)? else { return Ok(()) };
 
         // The new version would displace a correction that is on hold, or escape the withdrawal of an input.
-        if publisher.review().find_unsent(&id)?.is_some() {
+        if publisher.review().find_unsent(&id).map_err(ServiceError::from)?.is_some() {
             return Ok(());
         }
         publisher.check_inputs_still_hold(&id)?;

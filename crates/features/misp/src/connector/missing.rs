@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use cresset_gateway::connector::is_mass_loss;
 use cresset_hub::error::ServiceError;
-use cresset_hub::publish::Publisher;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{EarlierVersion, PublishResponse};
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};

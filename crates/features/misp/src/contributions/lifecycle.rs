@@ -58,6 +58,11 @@ impl Contributions {
         let Contribution { event, version, ref state, .. } = entry.contribution;
         let Some(awaited) = find_possibly_published_version(&entry.contribution) else { return Ok(Some(entry)) };
 
+        // An event that waits for a second person is stored too.
+        if self.publisher.review().find_unsent(&event)?.is_some_and(|(_, waiting)| waiting.version == version) {
+            return Ok(Some(entry));
+        }
+
         let versions = self.publisher.list_known_versions(&event)?;
         if versions.iter().any(|known| known.is_live_local() && known.version() >= awaited) {
             let closed = Contribution { version: awaited, ..entry.contribution.clone() };
@@ -65,9 +70,7 @@ impl Contributions {
         }
 
         // Neither published nor on hold any more: the hold was cancelled.
-        if *state == ContributionStatus::OnHold
-            && !self.list_holds()?.iter().any(|(_, held)| held.objects.contains(&(event, version)))
-        {
+        if *state == ContributionStatus::OnHold {
             return self.queue.set_status_if_unchanged(&entry, ContributionStatus::Draft, self.hub.now());
         }
         Ok(Some(entry))
