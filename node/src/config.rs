@@ -21,7 +21,7 @@ use cresset_hub::duration::parse_seconds;
 use cresset_hub::review::quality::QualityChecks;
 use cresset_interop::{KnownFeed, KnownFeeds};
 use cresset_misp::connector::{ConnectorConfig, FeedConfig, ServerConfig};
-use cresset_policy::detectors::{Detectors, InternalAssets, NationalSources, NetworkTable};
+use cresset_policy::detectors::{AssetIndex, Detectors, NationalSources, NetworkTable};
 use cresset_token::pin::PromptSource;
 use cresset_token::{KeyStoreConfig, PinSource};
 use serde::Deserialize;
@@ -295,14 +295,14 @@ impl Config {
     }
 
     pub(crate) fn load_detectors(&self) -> Result<Detectors, ConfigError> {
-        let internal = InternalAssets::new(&self.hub.policy.internal_networks, &self.hub.policy.internal_domains)?;
+        let assets = AssetIndex::new(&self.hub.policy.internal_networks, &self.hub.policy.internal_domains)?;
         let networks =
             self.hub.policy.networks_file.as_deref().map(load_network_table).transpose()?.unwrap_or_default();
         let sources = NationalSources {
             telemetry: self.hub.policy.telemetry_sources.clone(),
             notifications: self.hub.policy.notification_sources.clone(),
         };
-        Ok(Detectors { internal, networks, sources, pseudonyms: None })
+        Ok(Detectors { assets: assets.into(), networks, sources, pseudonyms: None })
     }
 
     /// Loads the checks that run before a release.

@@ -352,6 +352,7 @@ pub fn plan_event(engine: &Engine, roster: &VerifiedRoster, event: &Event<'_>) -
     let addressing = Addressing { to: event.named.iter().copied().map(hub_id).collect(), ..Addressing::default() };
     let origin = ReleaseOrigin {
         source: None,
+        sectors: Default::default(),
         hub: hub_id(event.sender as u8),
         country: Country::parse(COUNTRIES[event.sender]).unwrap(),
         now: UnixSeconds(event.time),

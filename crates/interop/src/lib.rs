@@ -54,6 +54,6 @@ pub use formats::{
 };
 pub use values::timestamps::{in_seconds, typed_time};
 pub use values::{
-    background, dates, feature, fields, fingerprint, headline, iep, json, observable, parser, passage, sector,
-    spreadsheet, timestamps, topic, words,
+    background, dates, feature, fields, fingerprint, headline, iep, json, observable, parser, passage, spreadsheet,
+    timestamps, topic, words,
 };

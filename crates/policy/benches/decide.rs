@@ -105,6 +105,7 @@ fn plans(c: &mut Criterion) {
     let recipients = recipients();
     let origin = plan::ReleaseOrigin {
         source: None,
+        sectors: Default::default(),
         hub: HubId([99; 16]),
         country: country("AT"),
         now: NOW,

@@ -5,15 +5,14 @@ use minicbor::{Decode, Encode};
 
 mod class;
 mod principal;
-mod sector;
 mod situation;
 pub(crate) mod words;
 
 pub use class::{DetectorFindings, MarkingClass, PersonalData};
+pub use cresset_protocol::object::sector::Sector;
 pub use principal::{
     CONTRIBUTION_TIER_MAX, CarrierScope, Client, ClientKind, HubPrincipal, Principal, contribution_tier,
 };
-pub use sector::Sector;
 pub use situation::{Anchoring, DecisionContext, ExportSurface, Lane, ObjectFacts, OriginHub};
 
 cresset_protocol::states! {

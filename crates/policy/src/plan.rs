@@ -14,6 +14,7 @@ use cresset_protocol::membership::roster::{HubStatus, PqCustody};
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit, UnitKind};
 use cresset_protocol::object::marking::{Marking, MarkingError};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::sector::Sectors;
 use minicbor::{Decode, Encode};
 use smol_str::SmolStr;
 use thiserror::Error;
@@ -79,6 +80,8 @@ pub struct ReleaseOrigin {
     pub lane: Lane,
     /// Where the object came from, such as `feed:open`. Rules read `None` as `operators`.
     pub source: Option<String>,
+    /// Sectors that the object is about without naming them: those of constituents' assets in it, and of its inputs.
+    pub sectors: Sectors,
 }
 
 /// How a view (the part of an object released to a set of hubs) is delivered.

@@ -8,6 +8,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, PlanDigest, Policy
 use cresset_protocol::limits::{ATTRIBUTES_MAX, HUBS_MAX, RELEASE_AUDIT_BYTES_MAX};
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::sector::Sectors;
 use minicbor::{Decode, Decoder, Encode};
 use thiserror::Error;
 
@@ -132,6 +133,11 @@ impl RecordedDecision {
 }
 
 impl ReleaseAudit {
+    /// The sectors that the object was found to be about.
+    pub fn victim_sectors(&self) -> Sectors {
+        self.classes.first().into_iter().flat_map(|class| &class.findings.victim_sectors).copied().collect()
+    }
+
     /// The canonical bytes.
     ///
     /// # Errors

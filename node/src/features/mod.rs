@@ -97,6 +97,7 @@ impl Features {
             public_url: national.url.clone(),
             ..GatewayContext::new(services, accounts.clone(), national.default_pap.clone())
         };
+        context.protect_constituents_assets();
 
         // First the features that others use, or that are in both lists below.
         let taxonomies = national.taxonomies.as_deref();

@@ -71,6 +71,7 @@ impl PlannedEvent {
         };
         let origin = ReleaseOrigin {
             source: None,
+            sectors: Default::default(),
             hub: HubId([1; 16]),
             country: country("AT"),
             now: UnixSeconds(9),

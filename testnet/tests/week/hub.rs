@@ -138,8 +138,14 @@ impl Hub {
     /// Decides on an object, and logs the decisions and every view.
     pub(crate) fn publish(&self, object: &CtiObject, addressing: &Addressing, lane: Lane, roster: &VerifiedRoster) {
         let recipients: Vec<Recipient> = roster.hubs().iter().map(recipient).collect();
-        let origin =
-            ReleaseOrigin { source: None, hub: self.entry.id, country: self.entry.country, now: self.now(), lane };
+        let origin = ReleaseOrigin {
+            source: None,
+            sectors: Default::default(),
+            hub: self.entry.id,
+            country: self.entry.country,
+            now: self.now(),
+            lane,
+        };
         let plan = plan_release_in(&MispSchema, &self.engine, object, &recipients, addressing, &origin).unwrap();
         let table = plan.audit.to_bytes().unwrap();
         let share = ReleaseShare {

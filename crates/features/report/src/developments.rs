@@ -9,10 +9,10 @@ use cresset_hub::access::ObjectTimes;
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::escape_untrusted;
 use cresset_interop::dates::StatedDates;
-use cresset_interop::sector::Sectors;
 use cresset_interop::topic::{Topic, topics};
 use cresset_messages::Locale;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
+use cresset_protocol::object::sector::Sectors;
 use cresset_ui::text;
 
 use crate::activity::extract::{ActivityTermKey, TermKeyKind};

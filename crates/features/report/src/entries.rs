@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::escape_untrusted;
-use cresset_interop::sector::Sectors;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_protocol::object::marking::{Pap, Tlp};
+use cresset_protocol::object::sector::Sectors;
 use cresset_ui::text;
 
 use crate::audience::{ReportAudience, ReportMarking};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
 use cresset_hub::error::ServiceError;
-use cresset_interop::sector::Sectors;
 use cresset_messages::Locale;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::sector::Sectors;
 
 use crate::activity::DailyCount;
 use crate::draft::{DraftTexts, EntryState};

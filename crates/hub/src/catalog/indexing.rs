@@ -14,6 +14,7 @@ use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::sector::Sectors;
 use cresset_protocol::object::units::Units;
 use cresset_provenance::catalog::CatalogEntry;
 use cresset_provenance::chunks::element_path;
@@ -51,7 +52,7 @@ impl Catalog {
         payload: NewPayload,
         verified: Option<ViewDigest>,
     ) -> Result<NewObject, StoreError> {
-        let indexed = self.build_index_data(identity_of(&record), units)?;
+        let indexed = self.build_index_data(self.load_identity(&record)?, units)?;
         Ok(self.new_indexed_object(record, indexed, payload, verified))
     }
 
@@ -76,7 +77,7 @@ impl Catalog {
         units: &Units,
     ) -> Result<ObjectIndexData, StoreError> {
         let schema = self.formats.schema(identity.format);
-        let summary = CatalogSummary::from_units(units, schema);
+        let summary = CatalogSummary::from_units_about(units, schema, identity.sectors);
         let title =
             summary.as_ref().map_or_else(|| extract_short_title(schema, units), |summary| summary.title.clone());
 
@@ -91,9 +92,15 @@ impl Catalog {
     pub(crate) fn reindex(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
         let Some(view) = self.open_if_readable(&record.object)? else { return Ok(false) };
         let verified = stored_view::load_verification_record(self, &record.object);
-        let indexed = self.build_index_data(identity_of(record), view.units())?;
+        let indexed = self.build_index_data(self.load_identity(record)?, view.units())?;
         let (title, entry) = self.finish_entry_and_cache_graph(record, indexed, verified.as_ref());
         self.store.catalog.set_catalog_entry(&record.object, title, entry).map(|()| true)
+    }
+
+    fn load_identity<'r>(&self, record: &'r ObjectRecord) -> Result<ObjectIdentity<'r>, StoreError> {
+        let ObjectRef { uuid, version, .. } = record.object;
+        let sectors = self.load_released_sectors(record)?;
+        Ok(ObjectIdentity { uuid, version, origin: record.origin, format: &record.format, sectors })
     }
 
     fn finish_entry_and_cache_graph(
@@ -183,17 +190,14 @@ pub(super) fn increment_uuid(uuid: &ObjectUuid) -> Option<ObjectUuid> {
     u128::from_be_bytes(uuid.0).checked_add(1).map(|next| ObjectUuid(next.to_be_bytes()))
 }
 
-fn identity_of(record: &ObjectRecord) -> ObjectIdentity<'_> {
-    let ObjectRef { uuid, version, .. } = record.object;
-    ObjectIdentity { uuid, version, origin: record.origin, format: &record.format }
-}
-
 #[derive(Clone, Copy)]
 pub(crate) struct ObjectIdentity<'a> {
     pub(crate) uuid: ObjectUuid,
     pub(crate) version: ObjectVersion,
     pub(crate) origin: HubId,
     pub(crate) format: &'a str,
+    /// The sectors that the release of one of our own objects was decided with.
+    pub(crate) sectors: Sectors,
 }
 
 struct TermCollector<'a> {

@@ -13,13 +13,14 @@ use cresset_protocol::object::cti::{ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::sector::Sectors;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::{codec, domain};
 use minicbor::{Decode, Decoder, Encode};
 
-/// Increment this whenever the summary of an unchanged object would differ, for example with new detectors or stricter
-/// verification. Stored summaries of other versions are ignored and recomputed.
-const SUMMARY_VERSION: u8 = 1;
+/// Increment this whenever the summary of an unchanged object would differ, for example with new detectors. Stored summaries of
+/// other versions are ignored and recomputed, but their verification records still count.
+const SUMMARY_VERSION: u8 = 2;
 const TITLE_CHARS_MAX: usize = 120;
 const TAGS_MAX: usize = 256;
 /// Longer tags and sources are omitted from the summary.
@@ -57,9 +58,8 @@ impl UnitClassification {
     /// Classifies some units of an object as [`Self::classify_units`] does within the whole. The victims that any unit names count for all of them.
     pub(crate) fn classify_part(units: &Units, schema: &dyn Schema, whole: &CatalogSummary) -> Option<Self> {
         let found = &whole.classes.get(whole.container)?.findings;
-        let mut victims = Victims::of_in(schema, units);
+        let mut victims = Victims::of_in(schema, units).with_sectors(found.victim_sectors.iter().copied().collect());
         victims.countries.append(&mut found.victim_countries.clone());
-        victims.sectors.append(&mut found.victim_sectors.clone());
         Self::classify_and_visit(units, schema, &victims, |_, _| {})
     }
 
@@ -231,8 +231,13 @@ impl TagCollector {
 impl CatalogSummary {
     /// Summarises an object. `None` if its top-level (container) unit is missing.
     pub(crate) fn from_units(units: &Units, schema: &dyn Schema) -> Option<Self> {
+        Self::from_units_about(units, schema, Sectors::default())
+    }
+
+    /// Summarises one of our own objects, which is also about the `sectors` that its release found in assets and inputs.
+    pub(super) fn from_units_about(units: &Units, schema: &dyn Schema, sectors: Sectors) -> Option<Self> {
         // While classifying, note the classes of the title, tags and creator, so that lists can apply policy to them.
-        let victims = Victims::of_in(schema, units);
+        let victims = Victims::of_in(schema, units).with_sectors(sectors);
         let mut tags = TagCollector::default();
         let mut title_class = None;
         let mut authorship = Authorship::default();
@@ -283,7 +288,7 @@ impl CatalogSummary {
     }
 
     pub(super) fn decode_verification_record(bytes: &[u8]) -> Option<VerificationRecord> {
-        let mut decoder = Decoder::new(bytes.strip_prefix(&[SUMMARY_VERSION])?);
+        let mut decoder = Decoder::new(bytes.get(1..)?);
         decoder.skip().ok()?;
         match decoder.input().get(decoder.position()..)? {
             trailer if trailer == VERIFIED_SMALL => Some(VerificationRecord::Small),
@@ -343,7 +348,7 @@ impl DraftProfile {
         mut restricted: Vec<Marking>,
     ) -> Self {
         restricted.sort_unstable();
-        let settings = format!("{} {DETECTORS_VERSION} {:?}", env!("CARGO_PKG_VERSION"), detectors.internal);
+        let settings = format!("{} {DETECTORS_VERSION} {:?}", env!("CARGO_PKG_VERSION"), detectors.assets.digest());
         let container = summary.classes.get(summary.container);
         let encoded =
             codec::encode(&(settings, summary.kind, container, apply_default_attacker_role(marking), restricted));

@@ -9,7 +9,6 @@ use std::collections::HashSet;
 use cresset_interop::headline::{Headline, HeadlineQuery};
 use cresset_interop::observable::{IndexKey, SearchValue, readings};
 use cresset_interop::passage::passages;
-use cresset_interop::sector::Sectors;
 use cresset_interop::stix::graph::{Link, LinkVariant};
 use cresset_interop::topic::{Topic, searched_topics};
 use cresset_interop::words::{Phrase, beginning, each_word};
@@ -17,6 +16,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::sector::Sectors;
 use cresset_provenance::catalog::{CatalogEntry, Term as Hashed, TermHasher};
 use smol_str::SmolStr;
 

@@ -144,7 +144,13 @@ fn check_and_store_if_verified(
         let snapshot = ingest.membership.snapshot();
         let origin = snapshot.roster.hub_by_log(&received.log).ok_or(ReceiveError::UnknownLog(received.log))?.id;
         let share = view.share();
-        let identity = ObjectIdentity { uuid: share.uuid, version: share.version, origin, format: &share.media_type };
+        let identity = ObjectIdentity {
+            uuid: share.uuid,
+            version: share.version,
+            origin,
+            format: &share.media_type,
+            sectors: Default::default(),
+        };
         Ok((origin, ingest.catalog.build_index_data(identity, view.units())?))
     };
 

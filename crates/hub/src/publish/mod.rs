@@ -31,7 +31,7 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_network::NetworkHandle;
-use cresset_policy::detectors::Detectors;
+use cresset_policy::detectors::{AssetIndex, Detectors};
 use cresset_policy::history::HistoryRecord;
 use cresset_policy::{Interventions, MarkingClass, Overrides, ReleasePlan};
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion, RosterDigest};
@@ -39,10 +39,11 @@ use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::proven::ViewDigest;
+use cresset_protocol::object::sector::Sectors;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendResponse, Store};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use crate::benign::BenignValueService;
@@ -150,6 +151,8 @@ pub struct Publisher {
     first_contact: FirstContactCheck,
     /// Content detectors that run before the policy decision.
     detectors: Detectors,
+    /// Adds the constituents' assets to the internal ones of `detectors`.
+    asset_source: RwLock<AssetSource>,
     /// Quality checks, and the hold windows that follow from them.
     checks: QualityChecks,
     /// Values that must not be blocked.
@@ -171,6 +174,8 @@ pub struct Publisher {
     /// Caches and progress for propagating markings between STIX documents.
     related: intake::related::PropagationState,
 }
+
+type AssetSource = Box<dyn Fn(&Arc<AssetIndex>) -> Arc<AssetIndex> + Send + Sync>;
 
 /// The services and settings that a [`Publisher`] is made of.
 pub(crate) struct PublisherParts {
@@ -207,6 +212,7 @@ impl Publisher {
             network: parts.network,
             first_contact: parts.first_contact,
             detectors: parts.detectors,
+            asset_source: RwLock::new(Box::new(Arc::clone)),
             checks: parts.checks,
             benign: parts.benign,
             secrets: parts.secrets,
@@ -276,9 +282,15 @@ impl Publisher {
         &self.suppressions
     }
 
-    /// Content detectors that run before the policy decision.
-    pub fn detectors(&self) -> &Detectors {
-        &self.detectors
+    /// Content detectors that run before the policy decision, with the assets that are registered now.
+    pub fn detectors(&self) -> Detectors {
+        let assets = (*self.asset_source.read())(&self.detectors.assets);
+        Detectors { assets, ..self.detectors.clone() }
+    }
+
+    /// Sets the function that adds the constituents' assets to the internal ones. It is called for every object.
+    pub fn set_asset_source(&self, source: impl Fn(&Arc<AssetIndex>) -> Arc<AssetIndex> + Send + Sync + 'static) {
+        *self.asset_source.write() = Box::new(source);
     }
 
     /// Values that must not be blocked.
@@ -316,6 +328,8 @@ pub struct PlannedPublish {
     pub causes: Vec<Cause>,
     /// Whether it is an edition of a feed.
     pub(crate) is_edition: bool,
+    /// The sectors that its inputs are about.
+    pub(crate) input_sectors: Sectors,
     /// For a release of history: its record, and the key under which the catalog finds it.
     pub(crate) history: Option<Box<(HistoryRecord, PublishKey)>>,
     /// Whether to store it locally even if nothing is released and no earlier version is stored.

@@ -289,7 +289,7 @@ tables! {
     Reimportable: Hub("import/returnable/"), OnlyIds, Lost("a copy has the permission that it had at the backup");
     WaitingPatches: Hub("private/patches/"), OnlyIds, Rebuilt("the envelopes of other hubs");
     /// The UUID at which the pass continues. Raise the number whenever an unchanged object gets new terms or a new summary.
-    WordIndexProgress: Hub("catalog/words-5"), OnlyIds, Redone;
+    WordIndexProgress: Hub("catalog/words-6"), OnlyIds, Redone;
 
     // Publishing and review.
     AssignedVersions: Hub("intake/version/"), OnlyIds, Rebuilt("the logs");

@@ -23,7 +23,6 @@ pub(super) mod labelling;
 pub mod observable;
 pub mod parser;
 pub mod passage;
-pub mod sector;
 pub mod spreadsheet;
 pub mod timestamps;
 pub mod topic;

@@ -22,6 +22,7 @@ mod never_wider;
 mod parser;
 mod registry;
 mod samples;
+mod sectors;
 mod signs;
 mod stays_home;
 mod stix;

@@ -122,6 +122,7 @@ impl TestGateway {
         let directory = hub.config.data_dir.join("national");
         let accounts = Arc::new(Accounts::open(&directory).unwrap());
         let context = GatewayContext::new(&hub.services, accounts, DefaultPap::default());
+        context.protect_constituents_assets();
         let router = crate::build_api_router(&context, None, &[]);
         Self { context, router, gateways: Vec::new(), peers: Mutex::default(), hub, directory }
     }

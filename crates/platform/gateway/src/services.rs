@@ -44,7 +44,7 @@ pub struct GatewayContext {
 impl GatewayContext {
     /// Creates the context from a running hub's services.
     pub fn new(hub: &cresset_hub::startup::HubServices, accounts: Arc<Accounts>, default_pap: DefaultPap) -> Self {
-        let sources = hub.publisher.detectors().sources.clone();
+        let sources = hub.publisher.detectors().sources;
         let weak_accounts = Arc::downgrade(&accounts);
         let no_names = Arc::<[String]>::default();
         hub.publisher.benign().set_constituent_source(move || {
@@ -67,5 +67,13 @@ impl GatewayContext {
             storage: GatewayStorage::from_hub(hub),
             public_url: None,
         }
+    }
+
+    /// Makes the hub's detectors count the assets of these accounts as ours, from now on and as they change.
+    pub fn protect_constituents_assets(&self) {
+        let accounts = Arc::downgrade(&self.accounts);
+        self.publisher.set_asset_source(move |internal| {
+            accounts.upgrade().map_or_else(|| internal.clone(), |accounts| accounts.snapshot().asset_index(internal))
+        });
     }
 }

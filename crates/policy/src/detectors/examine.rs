@@ -52,13 +52,13 @@ impl Detectors {
 
         // A unit can depend on any other, so first gather what the whole object says about its values:
         // which are restricted, and whose they are (their role: an attacker's or a victim's, say).
-        let known = KnownRoles::new(schema, &object.units);
+        let known = KnownRoles::new(schema, &object.units, &self.assets);
         let restricted =
             RestrictedValues::from_object(schema, object, &known).map_err(|_| DetectorError::TooManyIdentifiers)?;
         let role_tags = RoleTags::from_units(schema, &object.units);
 
         // Rebuilding units is costly, so skip the leading ones that need no change.
-        let detector = RoleDetector { schema, internal: &self.internal, known: &known, files };
+        let detector = RoleDetector { schema, assets: &self.assets, known: &known, files };
         let dry_run = UnitSplitter::new(detector, &restricted, &role_tags);
         let unchanged = object
             .units
@@ -71,7 +71,7 @@ impl Detectors {
 
         // Now do it for real. `known` borrows the units, which are about to change, so it needs its own copy.
         let known = known.into_owned();
-        let detector = RoleDetector { schema, internal: &self.internal, known: &known, files };
+        let detector = RoleDetector { schema, assets: &self.assets, known: &known, files };
         let splitter = UnitSplitter::new(detector, &restricted, &role_tags);
         Ok(self.split_off_sensitive_fields(schema, object, unchanged, splitter))
     }
@@ -84,9 +84,8 @@ impl Detectors {
         refuse_classified_file(text)?;
 
         let units = Units::default();
-        let known = KnownRoles::new(&NoRoles, &units);
-        let detector =
-            RoleDetector { schema: &NoRoles, internal: &self.internal, known: &known, files: &FileTexts::new() };
+        let known = KnownRoles::new(&NoRoles, &units, &self.assets);
+        let detector = RoleDetector { schema: &NoRoles, assets: &self.assets, known: &known, files: &FileTexts::new() };
         Ok(detector.detect_role_in_lone_file(text))
     }
 

@@ -7,11 +7,12 @@ use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
+use cresset_protocol::object::sector::Sectors;
 use cresset_protocol::object::units::Units;
 
-use super::field::{decode_text, iter_labels};
+use super::field::decode_text;
 use super::text::{IdentifierMatch, decode_variants, scan_identifiers};
-use crate::input::{DetectorFindings, MarkingClass, PersonalData, Sector};
+use crate::input::{DetectorFindings, MarkingClass, PersonalData};
 
 /// Returns the kinds of personal data (such as email addresses) in one part of a document, the `unit`, with the
 /// countries and sectors of the document's victims. Sharing rules decide on this summary, and never see the values.
@@ -19,7 +20,7 @@ use crate::input::{DetectorFindings, MarkingClass, PersonalData, Sector};
 pub fn findings_in(schema: &dyn Schema, unit: &Unit, role: IdentifierRole, victims: &Victims) -> DetectorFindings {
     let mut findings = DetectorFindings {
         victim_countries: victims.countries.clone(),
-        victim_sectors: victims.sectors.clone(),
+        victim_sectors: victims.sectors.for_policy().collect(),
         ..DetectorFindings::default()
     };
 
@@ -100,8 +101,8 @@ impl MarkingClass {
 pub struct Victims {
     /// The victims' countries, from stated locations and from looking up their IP addresses.
     pub countries: BTreeSet<Country>,
-    /// Sectors, from tags.
-    pub sectors: BTreeSet<Sector>,
+    /// The sectors that the object names, and those that its hub knows from assets and inputs.
+    pub sectors: Sectors,
 }
 
 impl Victims {
@@ -113,12 +114,16 @@ impl Victims {
                 let is_country = |field: &&Attribute| matches!(field.coarser_of(), Some((_, CoarserForm::Country)));
                 victims.countries.extend(unit.attributes.iter().filter(is_country).filter_map(parse_country));
             }
-            if unit.kind == UnitKind::Tag {
-                victims.sectors.extend(iter_labels(schema, &unit).filter_map(|(_, tag)| parse_sector_tag(&tag)));
-            }
+            victims.sectors.add_unit(schema, &unit);
             victims.countries.extend(find_target_country(schema, &unit));
         }
         victims
+    }
+
+    /// Adds sectors that no unit names.
+    #[must_use]
+    pub fn with_sectors(self, sectors: Sectors) -> Self {
+        Self { sectors: self.sectors.union(sectors), ..self }
     }
 }
 
@@ -136,71 +141,4 @@ fn find_target_country(schema: &dyn Schema, unit: &Unit) -> Option<Country> {
 
 fn parse_country(field: &Attribute) -> Option<Country> {
     Country::parse(&decode_text(field)?).ok()
-}
-
-/// Parses the affected sector from a MISP galaxy tag, or a tag of the `nis`, `nis2` or `eu-nis-sector-and-subsectors` taxonomy.
-fn parse_sector_tag(tag: &str) -> Option<Sector> {
-    let (scheme, value) = tag.strip_suffix('"')?.split_once("=\"")?;
-    let names_sector = matches!(
-        scheme,
-        "nis:impact-sectors-impacted"
-            | "nis2:impact-sectors-impacted"
-            | "nis2:important-entities"
-            | "eu-nis-sector-and-subsectors:eu-nis-oes"
-            | "misp-galaxy:sector"
-    );
-    if names_sector { parse_sector_name(&value.to_ascii_lowercase()) } else { None }
-}
-
-/// Maps a lower-case sector name from the tags of MISP, a threat-sharing platform, to a sector of the NIS2
-/// Directive, (EU) 2022/2555. MISP's taxonomies have several names for one sector, and sharing rules need a single
-/// one: `gas` and `oil` both become `Energy`. Returns `None` for an unknown name.
-fn parse_sector_name(value: &str) -> Option<Sector> {
-    Some(match value {
-        // Annex I: sectors of high criticality.
-        "energy" | "electric" | "gas" | "oil" => Sector::Energy,
-        "transport" | "civil aviation" | "maritime" | "railway" | "shipping" => Sector::Transport,
-        "banking" | "bank" => Sector::Banking,
-        "financial" | "finance" => Sector::FinancialMarket,
-        "health" => Sector::Health,
-        "drinking-water" | "water" => Sector::DrinkingWater,
-        "waste-water" => Sector::WasteWater,
-        "digital-infrastructure"
-        | "digital infrastructure"
-        | "digitalinfrastructure"
-        | "communications"
-        | "telecoms"
-        | "dns service provider"
-        | "trust-and-identification-services" => Sector::DigitalInfrastructure,
-        "ict-services" | "managed services provider" => Sector::IctServices,
-        "public-administration" | "government" | "government, administration" => Sector::PublicAdministration,
-        "space" => Sector::Space,
-
-        // Annex II: other critical sectors.
-        "courier" | "postal" => Sector::Postal,
-        "waste-management" | "waste" => Sector::Waste,
-        "chemical" | "chemicals" => Sector::Chemicals,
-        "food" => Sector::Food,
-        "manufacturing" => Sector::Manufacturing,
-        "digital-providers" | "digital-services" | "digital services" | "digital" | "online marketplace"
-        | "social networks" => Sector::DigitalProviders,
-        "research" | "research - innovation" => Sector::Research,
-        _ => return None,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sectors_are_read_from_the_taxonomies_that_name_them() {
-        let check = |tag: &str, expected| assert_eq!(parse_sector_tag(tag), expected, "{tag}");
-        check("nis2:impact-sectors-impacted=\"health\"", Some(Sector::Health));
-        check("eu-nis-sector-and-subsectors:eu-nis-oes=\"digitalinfrastructure\"", Some(Sector::DigitalInfrastructure));
-        check("misp-galaxy:sector=\"Government, Administration\"", Some(Sector::PublicAdministration));
-        check("misp-galaxy:sector=\"Casino\"", None);
-        check("misp-galaxy:tool=\"Health\"", None);
-        check("health", None);
-    }
 }

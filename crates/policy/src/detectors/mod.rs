@@ -8,6 +8,7 @@
 //!
 //! Detectors are pure functions, and their cost depends only on the object's size.
 
+mod assets;
 mod classified;
 mod examine;
 mod field;
@@ -23,15 +24,17 @@ mod split;
 mod text;
 mod values;
 
+use std::sync::Arc;
+
 use cresset_protocol::object::units::Units;
 use thiserror::Error;
 
 use field::last_path_key;
 use repeats::VALUES_MAX;
 
+pub use self::assets::{AssetIndex, Holder, InternalAssetError};
 pub use self::findings::{Victims, findings_in};
 pub use self::object_kind::{NationalSources, stated_kind_in};
-pub use self::role_detector::{InternalAssetError, InternalAssets};
 pub use self::split::answering_element;
 pub use classified::ClassificationAuthority;
 pub use field::FileTexts;
@@ -39,18 +42,18 @@ pub use networks::{NetworkTable, NetworkTableError};
 pub use pseudonym::PseudonymKey;
 
 /// The detector version recorded with each release. Findings can be reproduced only by someone who has the values.
-pub const DETECTORS_VERSION: &str = "cresset-detectors/3";
+pub const DETECTORS_VERSION: &str = "cresset-detectors/4";
 
 /// Whether a text has a mailbox, a phone number, an address or payment data.
 pub fn has_identifier(text: &str) -> bool {
     text::decode_variants(text).any(|reading| text::scan_identifiers(&reading, &mut |_| true))
 }
 
-/// The detectors of one hub.
+/// The detectors of one hub. Clones share the tables.
 #[derive(Clone, Debug, Default)]
 pub struct Detectors {
-    /// Internal networks and domains, which identify victims.
-    pub internal: InternalAssets,
+    /// The internal networks and domains and those of constituents, which identify victims.
+    pub assets: Arc<AssetIndex>,
     /// Maps IP addresses to an AS number and country, for generalisation.
     pub networks: NetworkTable,
     /// The hub's pseudonym key. Without it, no pseudonyms are created.

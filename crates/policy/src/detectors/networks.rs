@@ -1,6 +1,7 @@
 //! A table of networks: which autonomous system announces one, and in which country it is used.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use cresset_protocol::ids::Country;
 use ipnet::IpNet;
@@ -19,9 +20,9 @@ pub struct NetworkHolder {
 #[derive(Clone, Debug, Default)]
 pub struct NetworkTable {
     /// Sorted by address, with each network before its subnets.
-    networks: Vec<(IpNet, NetworkHolder)>,
+    networks: Arc<[(IpNet, NetworkHolder)]>,
     /// For each network, the index of the smallest network that contains it.
-    parents: Vec<Option<usize>>,
+    parents: Arc<[Option<usize>]>,
 }
 
 impl NetworkTable {
@@ -38,7 +39,7 @@ impl NetworkTable {
         networks.sort_by_key(|(network, _)| (network.network(), network.prefix_len()));
         networks.dedup_by_key(|(network, _)| *network);
         let parents = find_parents(&networks);
-        Ok(Self { networks, parents })
+        Ok(Self { networks: networks.into(), parents: parents.into() })
     }
 
     /// The number of networks.

@@ -2,24 +2,21 @@
 //!
 //! Role addresses, placeholders, algorithm names and published text are not personal data.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::str::FromStr;
 
 use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole};
-use ipnet::IpNet;
-use thiserror::Error;
 
+use super::assets::{AssetIndex, Holder};
 use super::field::{FileTexts, decode_text};
 use super::findings::infer_personal_data_from_type;
 use super::known_roles::KnownRoles;
-use super::text::{IdentifierMatch, decode_variants, find_host_names, scan_identifiers, take_suffix, to_ascii_domain};
+use super::text::{IdentifierMatch, decode_variants, scan_identifiers, take_suffix};
 
 pub(super) struct RoleDetector<'a> {
     pub(super) schema: &'a dyn Schema,
-    pub(super) internal: &'a InternalAssets,
+    pub(super) assets: &'a AssetIndex,
     pub(super) known: &'a KnownRoles<'a>,
     pub(super) files: &'a FileTexts,
 }
@@ -97,12 +94,8 @@ impl RoleDetector<'_> {
 
     /// The most protected role among the identifiers in one decoded form of a field's text.
     fn detect_role_in_text(&self, text: &str, field: &FieldContext<'_>) -> IdentifierRole {
-        // Checked first: an internal name identifies a victim even when an attacker used it.
-        if self.internal.text_mentions_internal_domain(text) {
-            return IdentifierRole::Victim;
-        }
-
-        let mut role = IdentifierRole::Attacker;
+        let names = self.assets.find_names(text);
+        let mut role = names.map(|(name, holder)| self.classify_asset(&name, holder)).max().unwrap_or_default();
         scan_identifiers(text, &mut |identifier| {
             role = role.max(self.classify_identifier(identifier, text, field));
             // No role is more protected, so the search can stop.
@@ -113,7 +106,7 @@ impl RoleDetector<'_> {
 
     /// Decides whether an address, phone number or similar identifier found in `text` may be shared freely.
     /// `Attacker` stands for anything that needs no protection, even a harmless help desk number. What merely looks
-    /// personal is [`IdentifierRole::Unknown`], which a reviewer can resolve. Only the configuration or the
+    /// personal is [`IdentifierRole::Unknown`], which a reviewer can resolve. Only our assets or the
     /// document itself can establish a victim.
     fn classify_identifier(
         &self,
@@ -161,13 +154,20 @@ impl RoleDetector<'_> {
         // `10.1.2.3` may be a version number, and `10.0.0.0` names no machine.
         if is_private(address) && (may_be_version || is_range_bound(address)) {
             IdentifierRole::Attacker
-        } else if self.internal.contains_address(address) {
-            IdentifierRole::Victim
+        } else if let Some(holder) = self.assets.find_address(address) {
+            self.classify_asset(&address.to_string(), holder)
         } else if is_private(address) {
             guess
         } else {
             IdentifierRole::Attacker
         }
+    }
+
+    /// One of our names or addresses identifies a victim, and an internal one does even when an attacker used it. But
+    /// providers host attackers too, so a person must judge a constituent's value that the document marks for detection.
+    fn classify_asset(&self, value: &str, holder: Holder) -> IdentifierRole {
+        let is_suspect = !holder.is_internal && self.known.is_asset_for_detection(value);
+        if is_suspect { IdentifierRole::Unknown } else { IdentifierRole::Victim }
     }
 
     fn has_version_type(&self, unit: &Unit) -> bool {
@@ -301,52 +301,6 @@ fn is_written_for_public(marking: &Marking, field: impl FnOnce() -> (UnitRole, F
     is_catalogue || (marking.tlp == Tlp::Clear && is_prose())
 }
 
-/// The networks and domains that the operator configured as internal.
-#[derive(Clone, Debug, Default)]
-pub struct InternalAssets {
-    networks: Vec<IpNet>,
-    /// In lower-case ASCII (IDNA) form, without leading or trailing dots.
-    domains: BTreeSet<String>,
-}
-
-impl InternalAssets {
-    /// Parses networks (`193.0.2.0/24`) and domains (`ministry.example`, subdomains included).
-    pub fn new(networks: &[String], domains: &[String]) -> Result<Self, InternalAssetError> {
-        Ok(Self {
-            networks: networks.iter().map(|text| parse_network(text)).collect::<Result<_, _>>()?,
-            domains: domains.iter().map(|text| parse_domain(text)).collect::<Result<_, _>>()?,
-        })
-    }
-
-    fn contains_address(&self, address: IpAddr) -> bool {
-        self.networks.iter().any(|network| network.contains(&address.to_canonical()))
-    }
-
-    /// Whether a text names a host or mailbox in an internal domain. `ministry.example.evil.example` does not match.
-    fn text_mentions_internal_domain(&self, text: &str) -> bool {
-        !self.domains.is_empty() && find_host_names(text).any(|name| self.contains_host(&name))
-    }
-
-    fn contains_host(&self, name: &str) -> bool {
-        let parents = name.match_indices('.').filter_map(|(dot, _)| name.get(dot + 1..));
-        std::iter::once(name).chain(parents).any(|domain| self.domains.contains(domain))
-    }
-}
-
-/// Parses a network in CIDR notation, or a single address.
-fn parse_network(text: &str) -> Result<IpNet, InternalAssetError> {
-    if let Ok(network) = text.parse() {
-        return Ok(network);
-    }
-    IpAddr::from_str(text).map(IpNet::from).map_err(|_| InternalAssetError::Network(text.to_owned()))
-}
-
-fn parse_domain(text: &str) -> Result<String, InternalAssetError> {
-    let name = to_ascii_domain(text.trim_matches('.'));
-    let is_name = name.contains('.') && name.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'.'));
-    if is_name { Ok(name) } else { Err(InternalAssetError::Domain(text.to_owned())) }
-}
-
 /// Whether an address may be a machine inside somebody's network: private (RFC 1918) or unique local (RFC 4193).
 fn is_private(address: IpAddr) -> bool {
     match address.to_canonical() {
@@ -361,17 +315,6 @@ fn is_range_bound(address: IpAddr) -> bool {
         IpAddr::V4(v4) => matches!(v4.octets(), [.., 0, 0] | [.., 255, 255]),
         IpAddr::V6(v6) => matches!(v6.segments(), [_, 0, 0, 0, 0, 0, 0, 0]),
     }
-}
-
-/// An invalid internal network or domain in the configuration.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum InternalAssetError {
-    /// An invalid network.
-    #[error("`{0}` is not a network; hint: write it like `192.0.2.0/24` or `2001:db8::/32`")]
-    Network(String),
-    /// An invalid domain.
-    #[error("`{0}` is not a domain; hint: write it like `ministry.example`, it covers its subdomains")]
-    Domain(String),
 }
 
 #[cfg(test)]
@@ -421,25 +364,6 @@ mod tests {
         }
     }
 
-    fn own(networks: &[&str], domains: &[&str]) -> Result<InternalAssets, InternalAssetError> {
-        let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
-        InternalAssets::new(&owned(networks), &owned(domains))
-    }
-
-    #[test]
-    fn addresses_are_inside_by_configuration() {
-        let internal = own(&["193.0.2.0/24", "2001:db8::/32", "198.51.100.7"], &[]).unwrap();
-        let check = |address: &str, inside| {
-            assert_eq!(internal.contains_address(address.parse().unwrap()), inside, "{address}")
-        };
-        for inside in ["193.0.2.5", "::ffff:193.0.2.5", "2001:db8:5::1", "198.51.100.7"] {
-            check(inside, true);
-        }
-        for outside in ["193.0.3.5", "198.51.100.8", "10.1.2.3", "2001:db9::1"] {
-            check(outside, false);
-        }
-    }
-
     #[test]
     fn private_hosts_are_told_from_the_bounds_of_their_ranges() {
         let is_private_host = |address| is_private(address) && !is_range_bound(address);
@@ -449,40 +373,5 @@ mod tests {
         for none in ["10.0.0.0", "172.16.0.0", "192.168.255.255", "fc00::", "172.32.0.1", "8.8.8.8", "fe80::1"] {
             assert!(!is_private_host(none.parse().unwrap()), "{none}");
         }
-    }
-
-    #[test]
-    fn a_domain_covers_its_hosts_and_mailboxes_and_no_look_alike() {
-        let internal = own(&[], &["Ministry.Example.", "bücher.example"]).unwrap();
-        for inside in [
-            "ministry.example",
-            "_dmarc.ministry.example",
-            "BÜCHER.example",
-            "www.xn--bcher-kva.example",
-            "jane@mail.MINISTRY.example.",
-            "https://ministry.example/x",
-            "at ministry.example, then",
-        ] {
-            assert!(internal.text_mentions_internal_domain(inside), "{inside}");
-        }
-        for outside in [
-            "my-ministry.example",
-            "ministry.example.evil.example",
-            "ministry.examples",
-            "xministry.example",
-            "ministry",
-        ] {
-            assert!(!internal.text_mentions_internal_domain(outside), "{outside}");
-        }
-    }
-
-    #[test]
-    fn what_is_neither_is_refused_with_a_hint() {
-        assert_eq!(own(&["193.0.2.0/33"], &[]).unwrap_err(), InternalAssetError::Network("193.0.2.0/33".into()));
-        assert_eq!(
-            own(&[], &["min istry.example"]).unwrap_err(),
-            InternalAssetError::Domain("min istry.example".into())
-        );
-        assert_eq!(own(&[], &["local"]).unwrap_err(), InternalAssetError::Domain("local".into()));
     }
 }

@@ -59,6 +59,7 @@ fn table(engine: &Engine, object: &CtiObject, addressing: &Addressing) -> Releas
     };
     let origin = ReleaseOrigin {
         source: None,
+        sectors: Default::default(),
         hub: HubId([1; 16]),
         country: Country::parse("AT").unwrap(),
         now: NOW,

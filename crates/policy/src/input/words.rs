@@ -67,26 +67,16 @@ words! {
         Network "network" AutonomousSystem "as" Country "country" MailDomain "mail-domain" Hour "hour" Day "day"
         Pseudonym "pseudonym"
     }
-    Sector {
-        Energy "energy" Transport "transport" Banking "banking" FinancialMarket "financial-market" Health "health"
-        DrinkingWater "drinking-water" WasteWater "waste-water" DigitalInfrastructure "digital-infrastructure"
-        IctServices "ict-services" PublicAdministration "public-administration" Space "space" Postal "postal"
-        Waste "waste" Chemicals "chemicals" Food "food" Manufacturing "manufacturing"
-        DigitalProviders "digital-providers" Research "research"
-    }
 }
 
-impl Sector {
-    /// The sector names that policies use.
-    pub const NAMES: &'static [&'static str] = Self::WORDS;
+impl PolicyEnum for Sector {
+    const WORDS: &'static [&'static str] = Self::NAMES;
 
-    /// The sector's name in policies.
-    pub fn name(self) -> &'static str {
-        self.word()
+    fn word(self) -> &'static str {
+        self.name()
     }
 
-    /// Parses a sector name.
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::from_word(name)
+    fn from_word(word: &str) -> Option<Self> {
+        Self::from_name(word)
     }
 }

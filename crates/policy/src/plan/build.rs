@@ -40,7 +40,13 @@ pub fn plan_release_in(
 
     let units = build_planned_units(object)?;
     let situation = build_context(engine, object, addressing, origin);
-    let audit = build_decision_table(schema, engine, object, &units, &recipients, addressing, situation)?;
+
+    // Units that look the same to the rules form one class, which is decided once. A thousand indicators with the
+    // same labels thus need one decision for each recipient.
+    let victims = Victims::of_in(schema, &object.units).with_sectors(origin.sectors);
+    let unit_classes = UnitClasses::classify(schema, object, &units, &victims);
+
+    let audit = build_decision_table(engine, object, &unit_classes, &recipients, addressing, situation)?;
     let domain = |hub: &HubId| recipients.get(hub).map(|recipient| recipient.domain.clone()).unwrap_or_default();
     build_plan(engine, audit, units, &domain)
 }
@@ -217,17 +223,13 @@ fn merge_unit_markings(units: &[PlannedUnit], indices: &[u32]) -> Marking {
 /// Returns the decisions with all their inputs, so that an auditor can repeat them. `addressing` names the hubs and
 /// groups that the publisher chose. Fails if the table is too large for the log.
 fn build_decision_table(
-    schema: &dyn Schema,
     engine: &Engine,
     object: &CtiObject,
-    units: &[PlannedUnit],
+    unit_classes: &UnitClasses,
     recipients: &BTreeMap<HubId, &Recipient>,
     addressing: &Addressing,
     situation: DecisionContext,
 ) -> Result<ReleaseAudit, PlanError> {
-    // Units that look the same to the rules form one class, which is decided once. A thousand indicators with the
-    // same labels thus need one decision for each recipient.
-    let unit_classes = UnitClasses::classify(schema, object, units);
     let situation = DecisionContext { exercise: unit_classes.is_exercise(), ..situation };
 
     // Sort the classes by their canonical encoding, as the release record requires.
@@ -302,9 +304,7 @@ struct UnitClasses {
 }
 
 impl UnitClasses {
-    fn classify(schema: &dyn Schema, object: &CtiObject, units: &[PlannedUnit]) -> Self {
-        let victims = Victims::of_in(schema, &object.units);
-
+    fn classify(schema: &dyn Schema, object: &CtiObject, units: &[PlannedUnit], victims: &Victims) -> Self {
         let mut numbers = BTreeMap::new();
         let mut by_unit = Vec::with_capacity(units.len());
         let mut reusable: Option<(&Marking, usize)> = None;
@@ -316,7 +316,7 @@ impl UnitClasses {
                 continue;
             }
 
-            let class = MarkingClass::of_unit_in(schema, &unit, &planned.marking, &victims);
+            let class = MarkingClass::of_unit_in(schema, &unit, &planned.marking, victims);
             let is_reusable = class.depends_only_on_marking();
             let next_number = numbers.len();
             let number = *numbers.entry(class).or_insert(next_number);

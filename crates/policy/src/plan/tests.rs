@@ -17,6 +17,7 @@ pub(crate) const FI: HubId = HubId([4; 16]);
 pub(crate) fn origin() -> ReleaseOrigin {
     ReleaseOrigin {
         source: None,
+        sectors: Default::default(),
         hub: AT,
         country: Country::parse("AT").unwrap(),
         now: UnixSeconds(1_790_000_000),

@@ -1,10 +1,10 @@
 //! Detectors on whole objects: which fields are split off, and which roles they get.
 
 use cresset_policy::detectors::{
-    ClassificationAuthority, DetectorError, Detectors, InternalAssets, NationalSources, NetworkTable, Victims,
+    AssetIndex, ClassificationAuthority, DetectorError, Detectors, Holder, NationalSources, NetworkTable, Victims,
     findings_in,
 };
-use cresset_policy::input::PersonalData;
+use cresset_policy::input::{PersonalData, Sector};
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit, UnitKind};
@@ -62,9 +62,12 @@ fn object(units: Vec<Unit>) -> CtiObject {
 }
 
 fn detectors() -> Detectors {
+    let mut assets =
+        AssetIndex::new(&["193.0.2.0/24".into(), "fd00::/64".into()], &["ministry.example".into()]).unwrap();
+    assets.add_domain("grid.example", Holder::constituent([Sector::Energy]));
+    assets.add_network("193.0.8.0/22".parse().unwrap(), Holder::constituent([Sector::Health]));
     Detectors {
-        internal: InternalAssets::new(&["193.0.2.0/24".into(), "fd00::/64".into()], &["ministry.example".into()])
-            .unwrap(),
+        assets: assets.into(),
         networks: NetworkTable::parse("192.0.2.0/24,AS64500,AT").unwrap(),
         ..Detectors::default()
     }
@@ -118,6 +121,38 @@ fn the_role_decides_and_not_that_something_looks_personal() {
     assert_eq!(comment("seen on 10.1.2.3", "boss@evil.example"), Some(IdentifierRole::Unknown));
     assert_eq!(comment("seen on 193.0.2.9", "boss@evil.example"), Some(VICTIM));
     assert_eq!(comment("resolves to 198.51.100.9", "boss@evil.example"), None);
+}
+
+#[test]
+fn a_constituents_asset_is_a_victim_unless_it_is_marked_for_detection() {
+    let check = |units: Vec<Unit>, expected: &[(&str, IdentifierRole)], sectors: &[&str]| {
+        let units = examined(units);
+        assert_eq!(roles(&units), expected);
+        assert_eq!(Vec::from_iter(detectors().assets.find_sectors(&MispSchema, &units.into()).iter()), sectors);
+    };
+    let with_field = |mut unit: Unit, key: &str, value: &str| {
+        let mut field = Attribute { value: value.to_owned(), ..unit.attributes[0].clone() };
+        *field.path.last_mut().unwrap() = PathStep::Key(key.into());
+        unit.attributes.push(field);
+        unit
+    };
+    let for_detection = |type_name, value, comment| indicator(1, ATTACKER, type_name, value, comment);
+    let (container, unknown) = (("event", ATTACKER), IdentifierRole::Unknown);
+
+    let context = with_field(for_detection("domain", "vpn.grid.example", ""), "to_ids", "false");
+    check(vec![event("x y z"), context], &[container, ("domain", VICTIM)], &["energy"]);
+
+    let commented = for_detection("ip-dst", "198.51.100.7", "seen from 193.0.9.1");
+    check(vec![event("x y z"), commented], &[container, ("ip-dst", ATTACKER), ("comment", VICTIM)], &["health"]);
+
+    let hosted = for_detection("url", "https://193.0.9.1/a.exe", "");
+    check(vec![event("C2 at 193.0.9.1"), hosted], &[container, ("info", unknown), ("url", unknown)], &["health"]);
+
+    let internal = for_detection("domain", "www.ministry.example", "");
+    check(vec![event("x y z"), internal], &[container, ("domain", VICTIM)], &[]);
+
+    let look_alike = for_detection("domain", "grid.example.evil.example", "");
+    check(vec![event("x y z"), look_alike], &[container, ("domain", ATTACKER)], &[]);
 }
 
 #[test]

@@ -76,6 +76,7 @@ fn plan(object: &CtiObject, bundles: &[PolicyBundle], to: &[HubId]) -> ReleasePl
     };
     let origin = ReleaseOrigin {
         source: None,
+        sectors: Default::default(),
         hub: AT,
         country: country("AT"),
         now: UnixSeconds(1_790_000_000),
@@ -95,7 +96,7 @@ fn victims_stay_national_by_default() {
     let plan = plan(&event(), &bundles(""), &[LU]);
     assert_eq!(plan.hubs[0].released[..], [0, 1]);
     assert_eq!(held(&plan), [(2, "victim-stays-national"), (3, "victim-stays-national")]);
-    assert_eq!(plan.audit.detectors, "cresset-detectors/3");
+    assert_eq!(plan.audit.detectors, "cresset-detectors/4");
 }
 
 /// The address is released as its network; the user name has no coarser form and is withheld. Replay agrees.

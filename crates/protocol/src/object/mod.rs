@@ -15,6 +15,7 @@ pub mod proven;
 pub mod publish_share;
 pub mod redact;
 pub mod schema;
+pub mod sector;
 mod tree_leaf;
 mod unit;
 pub mod units;

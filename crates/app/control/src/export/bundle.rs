@@ -286,7 +286,7 @@ impl RunningHub<'_> {
     ) -> Result<u64, ServiceError> {
         // The cache is temporary, so that no title stays in memory after its object is erased.
         let LifecycleService { log, publisher, .. } = self.lifecycle;
-        let sources = publisher.detectors().sources.clone();
+        let sources = publisher.detectors().sources;
         let access =
             AccessService::new(log.clone(), self.policy.clone(), self.catalog.clone(), sources, DefaultPap::default());
         let file = TitlesFile::collect_readable_titles(&access, released, selection)?;

@@ -86,7 +86,7 @@ impl UploadService {
 
         let secret = self.register.load_secret(&guard.slot)?.ok_or_else(upload_not_found_error)?;
         let manifest = manifest_from_request(id, &secret.upload, digests)?;
-        check_content(&manifest, &beginning, self.context.publisher.detectors())?;
+        check_content(&manifest, &beginning, &self.context.publisher.detectors())?;
         Ok((manifest, secret))
     }
 

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use cresset_gateway::HubInfo;
 use cresset_hub::access::ReadCheckpoint;
-use cresset_interop::sector::Sectors;
 use cresset_protocol::ids::{HubId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
+use cresset_protocol::object::sector::Sectors;
 
 use super::extract::{ActivityTermKey, ObjectTerm, TermKeyKind, hash};
 use super::object_stats::{ObjectStats, SharingDelay, VisibleTotals};

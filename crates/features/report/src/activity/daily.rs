@@ -6,9 +6,9 @@ use cresset_gateway::GatewayContext;
 use cresset_hub::access::{ReadCheckpoint, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_interop::Formats;
-use cresset_interop::sector::Sectors;
 use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
+use cresset_protocol::object::sector::Sectors;
 
 use super::counts::{DailyCount, HISTORY_DAYS, report_and_arrival_days};
 use super::extract::{ActivityExtract, ActivityRow, find_report_time};

@@ -14,12 +14,12 @@ use cresset_interop::fields::texts;
 use cresset_interop::indicator::{Indicator, located_indicators};
 use cresset_interop::misp::served::is_annotation_event;
 use cresset_interop::observable::Observable;
-use cresset_interop::sector::Sectors;
 use cresset_interop::topic::{Topic, TopicKind, topics};
 use cresset_interop::{FormatCategory, Formats, category};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::cti::{Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::sector::Sectors;
 use cresset_protocol::object::view::VerifiedView;
 use minicbor::{Decode, Encode};
 

@@ -6,11 +6,11 @@ use cresset_hub::access::{ObjectHandle, ReadGrant, Reader, ScannedObject};
 use cresset_hub::error::ServiceError;
 use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_interop::Formats;
-use cresset_interop::sector::Sectors;
 use cresset_interop::sightings::SightingKind;
 use cresset_interop::warninglist::WarningLists;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
+use cresset_protocol::object::sector::Sectors;
 
 use super::extract::{ActivityRow, ActivityTermKey, IndicatorRow, ObjectTerm, TermKeyKind, find_report_time, hash};
 use crate::audience::{ReportAudience, ReportMarking};

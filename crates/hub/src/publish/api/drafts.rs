@@ -27,7 +27,7 @@ impl Publisher {
         let marking = units.first()?.marking.clone();
         let unrestricted = DraftProfile::unrestricted_markings(&marking);
         let restricted = units.iter().map(|unit| unit.marking.clone()).filter(|own| !unrestricted.contains(own));
-        Some(DraftProfile::new(&self.detectors, summary, &marking, restricted.collect()))
+        Some(DraftProfile::new(&self.detectors(), summary, &marking, restricted.collect()))
     }
 
     /// A version that this hub published, even if it is withdrawn or superseded; `None` once it is erased.
@@ -58,7 +58,7 @@ impl DraftBase<'_> {
     pub fn profile(&self) -> Result<Option<DraftProfile>, StoreError> {
         let Ok(strictest) = codec::decode::<Marking>(&self.record.marking, SHARE_BYTES_MAX) else { return Ok(None) };
         let summary = self.publisher.catalog.load_summary(&self.record)?;
-        Ok(summary.map(|summary| DraftProfile::new(&self.publisher.detectors, summary, &strictest, Vec::new())))
+        Ok(summary.map(|summary| DraftProfile::new(&self.publisher.detectors(), summary, &strictest, Vec::new())))
     }
 
     pub fn may_contain_any(&self, terms: &[SearchTerm]) -> Result<bool, StoreError> {

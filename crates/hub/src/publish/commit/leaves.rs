@@ -93,6 +93,7 @@ pub(in crate::publish) fn build_object_leaves(
             version: object.version,
             origin: service.me,
             format: &object.media_type,
+            sectors: planned.plan.audit.victim_sectors(),
         };
         let is_large = object.units.values() >= parallel::THREAD_VALUES_MIN;
         let finish_index =

@@ -250,7 +250,8 @@ impl SentView {
 
         let mut object = self.object.clone();
         engine.label(&mut object);
-        let current_plan = planner.plan_object(ParsedObject { object, warnings: Vec::new() }, &parameters)?.plan;
+        let parsed = ParsedObject { object, warnings: Vec::new() };
+        let current_plan = planner.plan_object_about(parsed, &parameters, self.table.victim_sectors())?.plan;
         let Some(view) = current_plan.views.iter().find(|view| view.hubs.contains(&hub)) else { return Ok(false) };
 
         let lacks_approval = current_plan.audit.needs_second_person() && self.table.approval.is_none();

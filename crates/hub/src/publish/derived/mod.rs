@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use cresset_policy::MarkingClass;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::sector::Sectors;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
@@ -80,6 +81,10 @@ impl ValidatedSources {
 
         self.sources.insert(source);
         Ok(())
+    }
+
+    fn sectors(&self) -> Sectors {
+        self.floors.keys().flat_map(|class| &class.findings.victim_sectors).copied().collect()
     }
 
     /// Fails unless an object may be derived from these sources.
@@ -158,8 +163,10 @@ fn attach_named_inputs(
         validated.check_derived_object(planned, service.log.now())?;
     }
 
+    let sectors = validated.sectors();
     let sources = Arc::new(validated.sources);
     for planned in plans {
+        planned.input_sectors = sectors;
         planned.derivation = Derivation::From(sources.clone());
     }
     Ok(())
@@ -228,7 +235,7 @@ fn attach_unnamed_inputs(
 /// Expired or locally erased inputs are allowed, since this version may be the one that removes their data.
 fn validate_unnamed_inputs(
     service: &Publisher,
-    planned: &PlannedPublish,
+    planned: &mut PlannedPublish,
     sources: BTreeSet<LineageSource>,
 ) -> Result<Derivation, PublishError> {
     let mut checked = ValidatedSources::default();
@@ -236,6 +243,7 @@ fn validate_unnamed_inputs(
         checked.add_source(service, source, &service.catalog.load_version_history(&source.uuid)?)?;
     }
     checked.check_derived_object(planned, service.log.now())?;
+    planned.input_sectors = checked.sectors();
     Ok(Derivation::From(Arc::new(checked.sources)))
 }
 

@@ -34,7 +34,7 @@ pub(in crate::publish) fn apply_detectors(
     parsed: &mut ParsedObject,
     files: &FileTexts,
 ) -> Result<(), PublishError> {
-    let mut repeats = service.detectors.examine_with_files(format.schema(), &mut parsed.object, files)?;
+    let mut repeats = service.detectors().examine_with_files(format.schema(), &mut parsed.object, files)?;
 
     // Copies of ATT&CK word its copyright notice differently. A unit that inherits only that still goes to everybody.
     let object = &parsed.object;

@@ -64,7 +64,8 @@ fn plan_history_candidate(
 
     let mut parameters = PublishParameters::from_release_audit(earlier, None);
     parameters.addressing.to.retain(|named| planner.recipients.iter().any(|recipient| recipient.hub == *named));
-    let mut planned = planner.plan_object(ParsedObject { object, warnings: Vec::new() }, &parameters)?;
+    let parsed = ParsedObject { object, warnings: Vec::new() };
+    let mut planned = planner.plan_object_about(parsed, &parameters, earlier.victim_sectors())?;
     planned.plan = planned.plan.into_history(planner.engine, earlier, &record.scope, hubs)?;
     planned.seed = view.seed().cloned();
 

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use cresset_interop::intake::{IntakeSummary, StatedLabel};
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_policy::plan::ReleaseOrigin;
-use cresset_policy::{Engine, Lane, Recipient, plan_release_in};
+use cresset_policy::{Engine, Lane, Recipient, ReleasePlan, plan_release_in};
 use cresset_protocol::ids::{HubId, RosterDigest};
+use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::sector::Sectors;
 
 use crate::membership::MembershipSnapshot;
 use crate::order::{PublishParameters, describe_misp_distribution};
@@ -134,6 +136,14 @@ fn plan_with_engine(
     let planned = parallel::PUBLISH.map(objects, |parsed| planner.plan_object(parsed, parameters));
     let mut plans = planned.into_iter().collect::<Result<Vec<PlannedPublish>, PublishError>>()?;
     derived::attach_inputs(service, &mut plans, parameters.derived_from.as_deref())?;
+
+    // A derived object is about the sectors of its inputs too, and those are known only now.
+    for planned in &mut plans {
+        let found = planned.plan.audit.victim_sectors();
+        if found.union(planned.input_sectors) != found {
+            planned.plan = planner.plan_release(&planned.parsed.object, parameters, planned.input_sectors)?;
+        }
+    }
     Ok(plans)
 }
 
@@ -159,6 +169,7 @@ impl<'a> Planner<'a> {
         let lane = if parameters.urgent { Lane::Urgent } else { Lane::Normal };
         let origin = ReleaseOrigin {
             source: parameters.source.clone(),
+            sectors: Sectors::default(),
             hub: service.me,
             country: own.country,
             now: service.log.now(),
@@ -172,17 +183,39 @@ impl<'a> Planner<'a> {
     /// the object and passes through the later steps of publishing. Nothing is sent or stored here.
     pub(in crate::publish) fn plan_object(
         &self,
-        mut parsed: ParsedObject,
+        parsed: ParsedObject,
         parameters: &PublishParameters,
     ) -> Result<PlannedPublish, PublishError> {
-        let Self { service, engine, roster, recipients, origin } = self;
-        let schema = service.catalog.formats.schema(&parsed.object.media_type);
-        let mut plan = plan_release_in(schema, engine, &parsed.object, recipients, &parameters.addressing, origin)?;
-        if let Some(followers) = &parameters.followers
-            && let Some(addressing) = address_only_followers(&plan.audit, followers)
-        {
-            plan = plan_release_in(schema, engine, &parsed.object, recipients, &addressing, origin)?;
+        self.plan_object_about(parsed, parameters, Sectors::default())
+    }
+
+    /// Asks policy about an object that is about `sectors`, besides those that it names and those of the assets in it.
+    fn plan_release(
+        &self,
+        object: &CtiObject,
+        parameters: &PublishParameters,
+        sectors: Sectors,
+    ) -> Result<ReleasePlan, PublishError> {
+        let schema = self.service.catalog.formats.schema(&object.media_type);
+        let sectors = sectors.union(self.service.detectors().assets.find_sectors(schema, &object.units));
+        let origin = ReleaseOrigin { sectors, ..self.origin.clone() };
+        let plan_for = |addressing: &Addressing| plan_release_in(schema, self.engine, object, &self.recipients, addressing, &origin);
+
+        let plan = plan_for(&parameters.addressing)?;
+        match parameters.followers.as_ref().and_then(|followers| address_only_followers(&plan.audit, followers)) {
+            Some(addressing) => Ok(plan_for(&addressing)?),
+            None => Ok(plan),
         }
+    }
+
+    /// Like [`Self::plan_object`], for a version whose earlier release was decided with `sectors`.
+    pub(in crate::publish) fn plan_object_about(
+        &self,
+        mut parsed: ParsedObject,
+        parameters: &PublishParameters,
+        sectors: Sectors,
+    ) -> Result<PlannedPublish, PublishError> {
+        let plan = self.plan_release(&parsed.object, parameters, sectors)?;
 
         // Carry over what the publisher's options changed, such as an added label, for the response and the audit
         // record.
@@ -190,7 +223,7 @@ impl<'a> Planner<'a> {
         parsed.warnings.extend(amended.and_then(|amended| amended.warning.clone()));
 
         Ok(PlannedPublish {
-            roster: *roster,
+            roster: self.roster,
             parsed,
             plan,
             overrides: amended.and_then(|amended| amended.overrides),
@@ -204,6 +237,7 @@ impl<'a> Planner<'a> {
             derivation: Derivation::None,
             causes: Vec::new(),
             is_edition: false,
+            input_sectors: Sectors::default(),
             history: None,
             store_unreleased: false,
             is_kept: false,

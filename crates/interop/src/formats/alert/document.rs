@@ -5,6 +5,7 @@ use std::ops::Not;
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::sector::SECTORS;
 use serde::{Deserialize, Serialize};
 
 use super::geometry::Geometry;
@@ -109,29 +110,6 @@ pub struct Message {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub text: String,
 }
-
-/// The sectors of NIS2 (Directive 2022/2555, annexes I and II) as policies name them, and `undersea` for cables and pipelines.
-pub const SECTORS: [&str; 19] = [
-    "energy",
-    "transport",
-    "banking",
-    "financial-market",
-    "health",
-    "drinking-water",
-    "waste-water",
-    "digital-infrastructure",
-    "ict-services",
-    "public-administration",
-    "space",
-    "postal",
-    "waste",
-    "chemicals",
-    "food",
-    "manufacturing",
-    "digital-providers",
-    "research",
-    "undersea",
-];
 
 vocabulary! {
     /// How serious an alert is, ascending.

@@ -9,8 +9,9 @@ mod geometry;
 
 pub(crate) use self::document::TIME_MAX;
 pub use self::document::{
-    Alert, AlertKind, FieldError, FieldErrors, LIST_MAX, Message, MessageKind, SECTORS, SensorReport, Severity,
-    TEXT_CHARS_MAX, TITLE_CHARS_MAX, tlp_label,
+    Alert, AlertKind, FieldError, FieldErrors, LIST_MAX, Message, MessageKind, SensorReport, Severity, TEXT_CHARS_MAX,
+    TITLE_CHARS_MAX, tlp_label,
 };
+pub use cresset_protocol::object::sector::SECTORS;
 pub use format::{ALERT_MEDIA_TYPE, AlertFormat, MESSAGE_MEDIA_TYPE, MessageFormat};
 pub use geometry::{Geometry, POSITIONS_MAX};

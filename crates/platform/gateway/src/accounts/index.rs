@@ -1,10 +1,11 @@
 //! A snapshot of all accounts, indexed by credential and organisation, and the transaction that makes the next one.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use cresset_hub::access::AccountId;
-use cresset_interop::assets::Assets;
+use cresset_interop::assets::{Asset, Assets};
+use cresset_policy::detectors::{AssetIndex, Holder};
 use cresset_protocol::ids::{ObjectUuid, SpkiDigest, UnixSeconds};
 use rustls::pki_types::CertificateDer;
 
@@ -21,6 +22,8 @@ pub struct AccountIndex {
     by_organisation: BTreeMap<ObjectUuid, BTreeSet<AccountId>>,
     assets: BTreeMap<ObjectUuid, Arc<Assets>>,
     own_names: Arc<[String]>,
+    /// Built on first use, and shared by later snapshots until an asset or a sector changes.
+    asset_index: Arc<OnceLock<Arc<AssetIndex>>>,
 }
 
 impl AccountIndex {
@@ -97,6 +100,28 @@ impl AccountIndex {
         self.assets.iter()
     }
 
+    /// The hub's `internal` assets together with those of all constituents. A disabled one can still be a victim.
+    pub(crate) fn asset_index(&self, internal: &AssetIndex) -> Arc<AssetIndex> {
+        self.asset_index.get_or_init(|| Arc::new(self.add_assets_to(internal.clone()))).clone()
+    }
+
+    fn add_assets_to(&self, mut index: AssetIndex) -> AssetIndex {
+        for (organisation, assets) in &self.assets {
+            let accounts = self.organisation_accounts(*organisation);
+            let holder = Holder::constituent(accounts.filter_map(|account| account.organisation.sector));
+            for asset in assets.entries() {
+                match asset {
+                    Asset::Network(range) => {
+                        range.networks().into_iter().for_each(|network| index.add_network(network, holder))
+                    }
+                    Asset::Domain(domain) => index.add_domain(domain, holder),
+                    Asset::AutonomousSystem(_) | Asset::Product(_) => {}
+                }
+            }
+        }
+        index
+    }
+
     /// The organisation names, account names and registered domains that must be kept out of block lists.
     pub(crate) fn names_exempt_from_blocking(&self) -> Arc<[String]> {
         self.own_names.clone()
@@ -115,7 +140,9 @@ impl AccountIndex {
     pub(super) fn insert(&mut self, mut account: Account) {
         let id = account.id;
         let organisation = account.organisation.uuid;
-        self.remove_from_indexes(&id);
+        if self.remove_from_indexes(&id).is_none_or(|old| old.organisation != account.organisation) {
+            self.asset_index = Arc::default();
+        }
         account.assets = if account.is_constituent() { self.assets.get(&organisation).cloned() } else { None };
 
         self.by_key.extend(account.keys.iter().map(|key| (key.digest, id)));
@@ -128,6 +155,8 @@ impl AccountIndex {
     /// Removes an account. Removing a constituent's last account also removes its assets.
     pub(super) fn remove(&mut self, id: &AccountId) -> Option<Arc<Account>> {
         let removed = self.remove_from_indexes(id)?;
+        self.asset_index = Arc::default();
+
         let organisation = removed.organisation.uuid;
         if !self.organisation_accounts(organisation).any(|account| account.is_constituent()) {
             self.assets.remove(&organisation);
@@ -144,6 +173,7 @@ impl AccountIndex {
         }
         self.assets.remove(&organisation);
         self.assets.extend(assets.map(|assets| (organisation, assets)));
+        self.asset_index = Arc::default();
     }
 
     /// Recomputes `own_names` after the last change. Keeps the old `Arc` if they are equal: a new one makes the hub rebuild its
