@@ -24,7 +24,7 @@ use serde_json::json;
 
 use self::browser::{Bench, OPERATOR};
 
-const FOUR_EYES: &str = r#"@id("four-eyes") @words("TLP:GREEN leaves with a second person only") @obligation("second-person")
+const FOUR_EYES: &str = r#"@id("four-eyes") @except("stricter") @words("TLP:GREEN leaves with a second person only") @obligation("second-person")
     permit (principal is Hub, action == Action::"oblige", resource) when { resource.tlp == "GREEN" };"#;
 
 fn uuid(number: u8) -> String {

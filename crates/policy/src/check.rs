@@ -2,6 +2,7 @@
 //!
 //! Policies that pass will also load as a bundle, because the check uses the same loader.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -11,16 +12,21 @@ use serde::Serialize;
 
 use self::finding::UnlocatedFinding;
 use self::ineffective::ParsedPolicy;
+use self::leaks::LeakSearch;
 use crate::bundle::{Layer, PolicyBundle};
 use crate::decision::Rule;
 use crate::engine::{EngineBuilder, EngineError, RuleAnnotationError, bounds, is_impossible_policy_warning};
-use crate::source::PolicySourceText;
+use crate::sharing::{self, Destination, Limit};
+use crate::source::{PolicySourceText, SHARING_FILE};
 use crate::statement::{Statement, split_statements};
 
-pub use self::finding::{PolicyFinding, Severity, SourceLocation};
-mod finding;
+pub use self::finding::{PolicyFinding, Severity, SourceLocation, UncoveredRule};
 
+mod exits;
+mod finding;
 mod ineffective;
+mod leaks;
+mod scenarios;
 
 /// The result of checking a policy layer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -29,6 +35,27 @@ pub struct PolicyCheckReport {
     pub rules: Vec<Arc<Rule>>,
     /// Errors and warnings, in source order.
     pub findings: Vec<PolicyFinding>,
+    /// The number of rules as they were written: shares, limits and hand-written ones.
+    pub written: usize,
+    /// The limits that have `only_to`.
+    pub limits: Vec<ClosedExits>,
+    pub uncovered: Vec<UncoveredRule>,
+}
+
+/// The exits that a limit closes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct ClosedExits {
+    pub rule: String,
+    pub closes: Vec<String>,
+}
+
+impl ClosedExits {
+    fn from_limit(limit: &Limit) -> Option<Self> {
+        let names_hubs = limit.only_to.as_ref()?.iter().any(|open| !Destination::EXITS.contains(open));
+        let mut closes = vec![if names_hubs { "other hubs" } else { "all hubs" }.to_owned()];
+        closes.extend(Destination::EXITS.iter().filter(|exit| !limit.allows(exit)).map(Destination::to_string));
+        Some(Self { rule: limit.id.clone(), closes })
+    }
 }
 
 impl PolicyCheckReport {
@@ -41,7 +68,7 @@ impl PolicyCheckReport {
 /// Checks the policies of one layer on top of the bundles in `below`, which starts with the baseline.
 ///
 /// # Errors
-/// Fails if the policy bundles in `below` do not load.
+/// Fails if the policy bundles in `below` do not load, or the layer may not have a sharing table.
 pub fn check(
     source: &PolicySourceText,
     layer: Layer,
@@ -53,6 +80,10 @@ pub fn check(
         for bundle in below {
             builder.add_bundle(bundle)?;
         }
+
+        // The table is in comments, which belong to no statement.
+        let table = source.text().lines().filter(|line| line.starts_with(sharing::LINE_PREFIX));
+        builder.add_bundle(&PolicyBundle::overlay(SHARING_FILE, 1, layer, &Vec::from_iter(table).join("\n")))?;
 
         // Load the statements one by one, so that an error in one does not hide the others.
         let mut checker = PolicyChecker { layer, builder, policies: Vec::new(), findings: Vec::new() };
@@ -139,17 +170,33 @@ impl<'a> PolicyChecker<'a> {
         self.policies.extend(parsed.policies().map(|policy| ParsedPolicy { statement, policy: policy.clone() }));
     }
 
-    /// Compares the rules that loaded with each other and with the baseline, and locates all findings in `source`.
+    /// Looks for rules that have no effect or that leak, and locates all findings in `source`.
     fn into_report(self, source: &PolicySourceText, below: &[PolicyBundle]) -> PolicyCheckReport {
         let Self { layer, builder, policies, mut findings } = self;
+        let find_rule = |parsed: &ParsedPolicy<'_>| builder.find_rule(layer, parsed.policy.annotation("id")?);
+        let rules = Vec::from_iter(policies.iter().filter_map(find_rule));
+        let engine = builder.engine();
+
+        // A rule that did not load might have closed a gap.
+        let mut uncovered = Vec::new();
+        if findings.iter().all(|finding| finding.severity == Severity::Warning) {
+            let by_id = BTreeMap::from_iter(rules.iter().map(|rule| rule.id.clone()).zip(&policies));
+            let search = LeakSearch::run(engine, &by_id);
+            findings.extend(search.findings);
+            uncovered = search.uncovered;
+        }
+
         findings.extend(ineffective::find_dead_rules(&policies, &parse_baseline_policies(below)));
-        findings.extend(ineffective::find_one_sided_rules(&policies));
         findings.sort_by_key(|finding| finding.range.start);
 
-        let ids = policies.iter().filter_map(|parsed| parsed.policy.annotation("id"));
+        let table = engine.sharing();
+        let by_hand = rules.iter().filter(|rule| !engine.is_limit(&rule.id)).count();
         PolicyCheckReport {
-            rules: ids.filter_map(|id| builder.find_rule(layer, id)).collect(),
+            rules,
             findings: findings.into_iter().map(|finding| finding.into_located(source)).collect(),
+            written: table.shares.len() + table.limits.len() + by_hand,
+            limits: table.limits.iter().filter_map(ClosedExits::from_limit).collect(),
+            uncovered,
         }
     }
 

@@ -13,14 +13,14 @@ use cresset_protocol::object::marking::Tlp;
 use crate::bundle::{Layer, PolicyBundle};
 use crate::cedar::{CedarInput, EntityBuilder, IdentifierForm, is_embargoed, is_expired};
 use crate::decision::{DEFAULT_DENY, Decision, EVALUATION_FAILED, Obligation, Outcome, Rule};
-use crate::input::{CarrierScope, Client, DecisionContext, DecisionInput, HubPrincipal, MarkingClass};
+use crate::input::{CarrierScope, Client, DecisionContext, DecisionInput, HubPrincipal, MarkingClass, PolicyAction};
 use crate::sharing::{NOTICES, SharingTable};
 
 pub(crate) mod bounds;
 mod load;
 
 pub use crate::error::{EngineError, RuleAnnotationError};
-pub(crate) use load::{EngineBuilder, includes_action, is_impossible_policy_warning};
+pub(crate) use load::{EngineBuilder, includes_action, is_impossible_policy_warning, list_words};
 
 /// The engine version recorded with every decision. It identifies behaviour, so it is kept across a Cedar update that passes the
 /// `released_engines` test. If any decision changes, see [`mod@crate::replay`].
@@ -145,6 +145,13 @@ impl Engine {
 
     pub fn rule(&self, id: &str) -> Option<&Arc<Rule>> {
         self.rules.get(id)
+    }
+
+    /// Whether a rule takes part in the decisions about an action.
+    pub(crate) fn has_rule_for(&self, action: PolicyAction, rule: &str) -> bool {
+        self.policies_by_action
+            .get(action.action())
+            .is_some_and(|set| set.policies.policy(&PolicyId::new(rule)).is_some())
     }
 
     /// The obligation that a rule imposes, if any.

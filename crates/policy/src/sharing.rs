@@ -8,5 +8,5 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::compile::{compile, read_embedded};
+pub(crate) use self::compile::{LINE_PREFIX, compile, read_embedded};
 pub use self::table::{Destination, Limit, NOTICES, OPERATORS, Share, SharingError, SharingTable, group_alias};

@@ -42,6 +42,11 @@ impl PolicySourceText {
         Ok(source)
     }
 
+    /// The joined text of files that somebody else has read.
+    pub fn from_text(text: &str) -> Self {
+        Self { text: text.to_owned(), files: Vec::new() }
+    }
+
     /// The concatenated text of all files.
     pub fn text(&self) -> &str {
         &self.text

@@ -38,6 +38,32 @@ async fn reached(hub: &Arc<Publisher>, number: u8) -> Vec<String> {
     countries
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_that_leaks_is_refused_and_the_policy_in_force_stays() {
+    let alone = TestHub::start(|_| ()).await;
+    let adopt = |policies: &str| {
+        let proposal =
+            national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
+        let by = OperatorApproval {
+            uid: 1_001,
+            about: String::new(),
+            reason: "the act".into(),
+            at: alone.services.log.now(),
+        };
+        cresset_tasks::block_in_place(|| national::adopt_bundle(&alone.services.policy, &proposal, &by)).map(drop)
+    };
+    adopt(NOT_TO_LU).unwrap();
+
+    let leaky = r#"@id("near") @words("AMBER only to our neighbour") forbid (principal, action == Action::"release", resource)
+        when { resource.tlp == "AMBER" && principal.country != "LU" };"#;
+    let refusal = adopt(leaky).unwrap_err().to_string();
+    assert!(refusal.contains("TLP:AMBER+STRICT goes to other hubs"), "{refusal}");
+    assert_eq!(reached(&alone.services.publisher, 1).await, ["EE"]);
+
+    adopt(&format!(r#"@except("stricter, exits") {leaky}"#)).unwrap();
+    assert_eq!(reached(&alone.services.publisher, 2).await, ["EE", "LU"]);
+}
+
 /// Officers name a state's own bundle in one roster, and leave it out of the next.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_roster_lifts_a_national_policy() {

@@ -1,7 +1,8 @@
 //! Adopting and rolling back the national policy bundle.
 
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
-use cresset_policy::{Engine, EngineError, Layer, PolicyBundle};
+use cresset_policy::check::{Severity, check};
+use cresset_policy::{Engine, EngineError, Layer, PolicyBundle, PolicySourceText};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -54,6 +55,7 @@ pub fn adopt_bundle(
     // Check that the rules compile together with the consortium's.
     let selection = PolicyBundleSelection { consortium, national: Some(bundle.clone()) };
     let engine = selection.build_engine()?;
+    refuse_leaks(&selection, &proposal.policies)?;
 
     // One operator alone must not remove a rule that requires a second person's approval.
     if let Some(until) = record_approval_if_required(policy, &engine, approval)? {
@@ -64,6 +66,16 @@ pub fn adopt_bundle(
     selection::store_national_bundle(&policy.store, &bundle.digest(), &bytes)?;
     log_and_activate_policy(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
     Ok(PolicyChangeOutcome::Done(bundle))
+}
+
+/// Fails if new national policies leak. Those that were in force before still load, and can be rolled back to.
+fn refuse_leaks(selection: &PolicyBundleSelection, policies: &str) -> Result<(), AdoptionError> {
+    let below = Vec::from_iter(std::iter::once(PolicyBundle::baseline()).chain(selection.consortium.clone()));
+    let report = check(&PolicySourceText::from_text(policies), Layer::National, &below)?;
+    match report.findings.into_iter().find(|finding| finding.severity == Severity::Error) {
+        Some(finding) => Err(AdoptionError::Leak { message: finding.message, hint: finding.hint }),
+        None => Ok(()),
+    }
 }
 
 /// Builds the bundle for a proposal. Fails if its policies are in force already, or its version is not new.
@@ -187,6 +199,8 @@ pub enum AdoptionError {
         /// The newest one so far.
         newest: u64,
     },
+    /// `policy check` finds a leak.
+    Leak { message: String, hint: String },
     #[error("these policies are already in force")]
     Same,
     #[error("the policy bundle has {0} bytes; the limit is {BUNDLE_BYTES_MAX}")]
@@ -220,6 +234,9 @@ impl Diagnostic for AdoptionError {
                 "set `second_person = \"any\"` in [policy] and reload the hub; two operators can then order \
                  the change",
             ),
+            Self::Leak { message, hint } => {
+                Problem::hinted(format!("the policy in force stays; {message}"), hint.clone())
+            }
             Self::Policy(error) => error.problem(),
             Self::Engine(error) => error.problem(),
             Self::Store(error) => error.problem(),

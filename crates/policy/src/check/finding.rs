@@ -10,7 +10,7 @@ use crate::source::PolicySourceText;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// The bundle does not load, or a rule does not say what it seems to say.
+    /// The bundle does not load, or a rule leaks.
     Error,
     /// The bundle loads, but a rule has no effect.
     Warning,
@@ -26,6 +26,13 @@ pub struct PolicyFinding {
     /// How to fix the problem.
     pub hint: String,
     pub place: SourceLocation,
+}
+
+/// A rule that the search for leaks could not try in every situation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct UncoveredRule {
+    pub rule: String,
+    pub reason: String,
 }
 
 /// A span within one source line.

@@ -1,9 +1,9 @@
 use super::*;
 
-/// A rule with this condition and valid annotations.
+/// A rule with this condition and valid annotations, whose leaks are meant.
 fn rule(id: &str, condition: &str) -> String {
     format!(
-        "@id(\"{id}\")\n@words(\"x\")\nforbid (principal, action == Action::\"release\", resource)\nwhen {{ {condition} }};\n"
+        "@id(\"{id}\") @except(\"stricter, exits\")\n@words(\"x\")\nforbid (principal, action == Action::\"release\", resource)\nwhen {{ {condition} }};\n"
     )
 }
 
@@ -116,30 +116,4 @@ fn known_values_are_those_that_inputs_have() {
         0,
         "free text is free"
     );
-}
-
-#[test]
-fn forbidding_only_one_of_serve_and_export_is_a_warning() {
-    let forbid = |action: &str, condition: &str| rule(action, condition).replace("release", action);
-    let green = r#"resource.tlp == "GREEN""#;
-    let constituents = r#"principal.kind == "constituent""#;
-
-    for (text, start) in [
-        (forbid("serve", constituents), "3:38 this rule forbids `serve` but not `export`"),
-        (forbid("export", green), "3:38 this rule forbids `export` but not `serve`"),
-        (forbid("serve", green) + &forbid("export", constituents), "3:38 this rule forbids `serve` but not `export`"),
-    ] {
-        let found = found(&text);
-        assert!(checked(&text).is_ok() && found.len() == 1 && found[0].starts_with(start), "{text}{found:?}");
-    }
-
-    for text in [
-        forbid("serve", green).replace(r#"== Action::"serve""#, r#"in [Action::"serve", Action::"export"]"#),
-        forbid("serve", green) + &forbid("export", green),
-        forbid("export", constituents),
-        forbid("export", r#"principal.kind != "person""#),
-        forbid("export", r#"["csv", "taxii"].contains(context.surface)"#),
-    ] {
-        assert_eq!(found(&text), [""; 0], "{text}");
-    }
 }

@@ -101,6 +101,11 @@ impl EngineBuilder {
         Ok(Self { validator: Validator::new(engine.schema.clone()), engine })
     }
 
+    /// The engine with the rules that were added so far.
+    pub(crate) const fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
     pub(crate) const fn validator(&self) -> &Validator {
         &self.validator
     }
@@ -449,6 +454,14 @@ fn extract_strings(json: &Value) -> impl Iterator<Item = &str> {
     let members = json.get("Set").and_then(Value::as_array);
     let each = members.map_or(std::slice::from_ref(json), Vec::as_slice);
     each.iter().filter_map(|value| value.get("Value")?.as_str())
+}
+
+/// The words of an attribute such as `resource.role`. Empty if it is no enumeration.
+pub(crate) fn list_words(name: &str) -> &'static [&'static str] {
+    match name.split_once('.').and_then(|(variable, attribute)| ValidValues::from_attribute(variable, attribute)) {
+        Some(ValidValues::Words(words) | ValidValues::WordsOrNone(words)) => words,
+        _ => &[],
+    }
 }
 
 /// The valid values of a schema attribute.

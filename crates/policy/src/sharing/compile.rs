@@ -9,7 +9,7 @@ use crate::input::ExportSurface;
 use crate::input::words::PolicyEnum;
 
 /// Starts each line of the table in a bundle.
-const LINE_PREFIX: &str = "// sharing.toml |";
+pub(crate) const LINE_PREFIX: &str = "// sharing.toml |";
 
 /// Returns the table as Cedar comments, followed by the rules of its limits.
 pub(crate) fn compile(text: &str) -> Result<String, SharingError> {

@@ -1,5 +1,5 @@
 @id("contributors-first")
 @clause("4.10")
-@words("TLP:AMBER by group: hubs that contribute themselves")
+@words("TLP:AMBER or AMBER+STRICT by group: hubs that contribute themselves")
 forbid (principal, action == Action::"release", resource)
-when { resource.tlp == "AMBER" && principal.contribution == 0 && !principal.named };
+when { resource.tlp like "AMBER*" && principal.contribution == 0 && !principal.named };

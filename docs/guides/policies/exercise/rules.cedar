@@ -1,3 +1,5 @@
+// Our own constituents, mail and tools take part in the exercise.
+@except("exits")
 @id("exercise-players")
 @words("exercise data: only the hubs that play")
 forbid (principal, action == Action::"release", resource)

@@ -31,7 +31,7 @@ const BLOCKABLE: &[&str] = &["tlp:green", "PAP:GREEN"];
 /// TLP:AMBER indicators in STIX, which stay at their hub unless they are addressed.
 const INDICATORS: [&str; 4] = ["unshared-error", "unshared-personal", "unshared-source", "unshared-legal"];
 
-const POLICY: &str = r#"@id("no-public-data")
+const POLICY: &str = r#"@id("no-public-data") @except("stricter")
 @words("an exercise: constituents get nothing that is TLP:CLEAR")
 forbid (principal, action in [Action::"serve", Action::"export"], resource)
 when { principal.kind == "constituent" && resource.tlp == "CLEAR" };

@@ -80,7 +80,7 @@ async fn csv_is_marked_and_has_only_what_policy_lets_out() {
     }
 
     hub.adopt_policy(
-        r#"@id("no-csv") @words("TLP:AMBER stays out of spreadsheets") forbid (principal, action == Action::"export", resource)
+        r#"@id("no-csv") @except("stricter") @words("TLP:AMBER stays out of spreadsheets") forbid (principal, action == Action::"export", resource)
         when { context.surface == "csv" && resource.tlp == "AMBER" };"#,
     );
     for form in [&all, &picked] {

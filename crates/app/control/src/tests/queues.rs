@@ -423,7 +423,7 @@ async fn an_identifier_of_an_unknown_role_waits_until_somebody_says_whose_it_is(
 async fn it_takes_two_people_to_lift_four_eyes() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
-    let four_eyes = r#"@id("four-eyes") @words("x") @obligation("second-person")
+    let four_eyes = r#"@id("four-eyes") @except("stricter") @words("x") @obligation("second-person")
         permit (principal, action == Action::"oblige", resource) when { resource.tlp == "GREEN" };"#;
     let more = r#"@id("not-to-ee") @words("x") forbid (principal, action == Action::"release", resource) when { principal.country == "EE" };"#;
     adopt(hub, four_eyes).await;

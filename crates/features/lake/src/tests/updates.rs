@@ -46,7 +46,7 @@ async fn expiry_policy_and_a_disabled_account_reach_the_files() {
     fixture.hub.hub.pass(3_600);
     assert_eq!(values(), ["amber.example", "green.example"]);
     fixture.adopt(
-        r#"@id("no-amber") @words("no amber in files")
+        r#"@id("no-amber") @except("stricter") @words("no amber in files")
         forbid (principal, action == Action::"export", resource) when { resource.tlp == "AMBER" };"#,
     );
     assert_eq!(values(), ["green.example"]);

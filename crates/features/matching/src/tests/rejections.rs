@@ -92,7 +92,7 @@ async fn a_faulty_answer_or_a_missing_offer_is_no_result() {
 #[tokio::test(flavor = "multi_thread")]
 async fn national_policy_can_forbid_answers() {
     let net = Net::holding(&["held.example"]).await;
-    let policies = r#"@id("no-answers") @words("we answer nobody")
+    let policies = r#"@id("no-answers") @except("exits") @words("we answer nobody")
         forbid (principal, action == Action::"release", resource) when { resource.purposes.contains("match-answer") };"#;
     let hub = &net.gateway.hub.services;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };

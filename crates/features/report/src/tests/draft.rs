@@ -101,7 +101,7 @@ async fn a_draft_reveals_nothing_above_the_audience_or_the_reader() {
     assert_eq!(bench.bytes(drafted(up_to("clear"))).await, clear);
     assert_eq!(bench.report(drafted(up_to("green"))).await.tlp, Tlp::Green);
 
-    let rule = r#"@id("no-amber") @words("nobody reads TLP:AMBER")
+    let rule = r#"@id("no-amber") @except("stricter") @words("nobody reads TLP:AMBER")
         forbid (principal, action == Action::"serve", resource) when { resource.tlp == "AMBER" };"#;
     bench.hub.adopt_policy(rule);
     let seen = edit(&bench, json!({})).await.unwrap();

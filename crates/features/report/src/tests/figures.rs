@@ -157,7 +157,7 @@ async fn a_count_under_way_is_no_empty_report() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_policy_kept_from_other_hubs_is_not_in_a_shared_report() {
     let bench = Bench::start().await;
-    let rule = r#"@id("licence-hubs") @words("our licence covers our own organisation only")
+    let rule = r#"@id("licence-hubs") @except("exits") @words("our licence covers our own organisation only")
         forbid (principal, action == Action::"release", resource) when { resource.licences.contains("internal-use") };"#;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: rule.into() };
     let at = bench.hub.context.hub.now();

@@ -103,7 +103,7 @@ async fn a_stricter_policy_and_a_disabled_account_withdraw_indicators() {
     publish(&hub, event(1, 1, &["green.example"], &OPEN)).await;
     publish(&hub, event(2, 1, &["amber.example"], &["tlp:amber", "PAP:GREEN"])).await;
     driven.settle().await.unwrap();
-    let policies = r#"@id("no-amber-rules") @words("no TLP:AMBER in detection")
+    let policies = r#"@id("no-amber-rules") @except("stricter") @words("no TLP:AMBER in detection")
         forbid (principal, action == Action::"export", resource) when { resource.tlp == "AMBER" };"#;
     let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies: policies.into() };
     let by = OperatorApproval { uid: 1_001, about: String::new(), reason: "a test".into(), at: hub.context.hub.now() };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_interop::intake::{IntakeSummary, StatedLabel};
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_policy::plan::ReleaseOrigin;
-use cresset_policy::{Engine, Lane, Recipient, ReleasePlan, plan_release_in};
+use cresset_policy::{Addressing, Engine, Lane, Recipient, ReleasePlan, plan_release_in};
 use cresset_protocol::ids::{HubId, RosterDigest};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Tlp;
@@ -65,9 +65,11 @@ pub(in crate::publish) fn plan_objects(
 
     let mut plans = plan_with_engine(service, snapshot, engine, objects, parameters)?;
     if related::format_has_cross_document_dependencies(format) {
+        let planner = Planner::new(service, snapshot, engine, parameters)?;
         for planned in &mut plans {
             let quoted = related::find_quoted_documents(service, &planned.parsed.object)?;
             derived::attach_quoted_inputs(service, planned, quoted)?;
+            planner.add_input_sectors(planned, parameters)?;
         }
     }
 
@@ -136,14 +138,7 @@ fn plan_with_engine(
     let planned = parallel::PUBLISH.map(objects, |parsed| planner.plan_object(parsed, parameters));
     let mut plans = planned.into_iter().collect::<Result<Vec<PlannedPublish>, PublishError>>()?;
     derived::attach_inputs(service, &mut plans, parameters.derived_from.as_deref())?;
-
-    // A derived object is about the sectors of its inputs too, and those are known only now.
-    for planned in &mut plans {
-        let found = planned.plan.audit.victim_sectors();
-        if found.union(planned.input_sectors) != found {
-            planned.plan = planner.plan_release(&planned.parsed.object, parameters, planned.input_sectors)?;
-        }
-    }
+    plans.iter_mut().try_for_each(|planned| planner.add_input_sectors(planned, parameters))?;
     Ok(plans)
 }
 
@@ -189,6 +184,19 @@ impl<'a> Planner<'a> {
         self.plan_object_about(parsed, parameters, Sectors::default())
     }
 
+    /// Decides a derived object again if its inputs are about further sectors.
+    fn add_input_sectors(
+        &self,
+        planned: &mut PlannedPublish,
+        parameters: &PublishParameters,
+    ) -> Result<(), PublishError> {
+        let found = planned.plan.audit.victim_sectors();
+        if found.union(planned.input_sectors) != found {
+            planned.plan = self.plan_release(&planned.parsed.object, parameters, planned.input_sectors)?;
+        }
+        Ok(())
+    }
+
     /// Asks policy about an object that is about `sectors`, besides those that it names and those of the assets in it.
     fn plan_release(
         &self,
@@ -199,7 +207,9 @@ impl<'a> Planner<'a> {
         let schema = self.service.catalog.formats.schema(&object.media_type);
         let sectors = sectors.union(self.service.detectors().assets.find_sectors(schema, &object.units));
         let origin = ReleaseOrigin { sectors, ..self.origin.clone() };
-        let plan_for = |addressing: &Addressing| plan_release_in(schema, self.engine, object, &self.recipients, addressing, &origin);
+        let plan_for = |addressing: &Addressing| {
+            plan_release_in(schema, self.engine, object, &self.recipients, addressing, &origin)
+        };
 
         let plan = plan_for(&parameters.addressing)?;
         match parameters.followers.as_ref().and_then(|followers| address_only_followers(&plan.audit, followers)) {

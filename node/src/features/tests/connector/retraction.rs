@@ -98,7 +98,7 @@ async fn what_policy_hides_is_emptied_there_and_comes_back_when_it_may() {
     let bench = Bench::open(MispSourceKind::Server).await;
     let adopt = async |tlp: &str| {
         let policies = format!(
-            r#"@id("not-our-misp") @words("not for our MISP") forbid (principal, action in [Action::"serve", Action::"export"], resource)
+            r#"@id("not-our-misp") @except("stricter") @words("not for our MISP") forbid (principal, action in [Action::"serve", Action::"export"], resource)
             when {{ principal.kind == "organisation" && resource.tlp == "{tlp}" }};"#
         );
         let order = AdoptPolicyRequest { name: "law".into(), version: None, policies, reason: "the act".into() };

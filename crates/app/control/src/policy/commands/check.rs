@@ -34,7 +34,9 @@ pub(crate) fn print_policy_errors(client: &ControlClient, source: &PolicySourceT
 
 /// Prints the warnings about national policies that the hub has accepted.
 pub(super) fn print_policy_warnings(client: &ControlClient, source: &PolicySourceText) {
-    check_policy_and_print_findings(client, source, |checked| !checked.findings.is_empty());
+    check_policy_and_print_findings(client, source, |checked| {
+        !checked.findings.is_empty() || !checked.uncovered.is_empty()
+    });
 }
 
 fn check_policy_and_print_findings(
@@ -62,7 +64,10 @@ fn fetch_consortium_bundle(client: &ControlClient) -> Option<PolicyBundle> {
 }
 
 pub(super) fn render_check_report(checked: &PolicyCheckReport) -> String {
-    let text: String = checked.findings.iter().map(|finding| render_finding(finding) + "\n").collect();
+    let mut text: String = checked.findings.iter().map(|finding| render_finding(finding) + "\n").collect();
+    text.extend(checked.limits.iter().map(|limit| format!("{} closes: {}\n", limit.rule, limit.closes.join(", "))));
+    text.extend(checked.uncovered.iter().map(|one| format!("{} is not fully checked: {}\n", one.rule, one.reason)));
+
     let count = |severity| checked.findings.iter().filter(|finding| finding.severity == severity).count();
     let summary = match (count(Severity::Error), count(Severity::Warning)) {
         (0, 0) => "no mistake found".to_owned(),
@@ -70,7 +75,7 @@ pub(super) fn render_check_report(checked: &PolicyCheckReport) -> String {
         (errors, 0) => pluralise_count(errors, "error"),
         (errors, warnings) => format!("{}, {}", pluralise_count(errors, "error"), pluralise_count(warnings, "warning")),
     };
-    format!("{text}{}: {summary}\n", pluralise_count(checked.rules.len(), "rule"))
+    format!("{text}{}: {summary}\n", pluralise_count(checked.written, "rule"))
 }
 
 /// Renders a finding with its underlined source line, like a compiler.

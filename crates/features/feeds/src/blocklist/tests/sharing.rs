@@ -136,7 +136,7 @@ async fn the_first_list_a_new_guard_and_a_new_policy_open_no_object() {
     mark_benign(&hub, "b.example");
     assert_eq!(lists(&hub, &keys, "").await, ["ac"; 3]);
     hub.adopt_policy(
-        r#"@id("clear") @words("only TLP:CLEAR")
+        r#"@id("clear") @except("stricter") @words("only TLP:CLEAR")
         forbid (principal, action == Action::"export", resource) when { resource.tlp == "GREEN" };"#,
     );
     assert_eq!(lists(&hub, &keys, "").await, ["a"; 3]);

@@ -136,7 +136,7 @@ impl Fixture {
     /// Adopts a national rule that exports nothing with this label.
     fn forbid_export(&self, tlp: &str) {
         let policies = format!(
-            r#"@id("not-this-label") @words("not this label")
+            r#"@id("not-this-label") @except("stricter") @words("not this label")
             forbid (principal, action == Action::"export", resource) when {{ resource.tlp == "{tlp}" }};"#
         );
         let proposal = national::NationalPolicyProposal { name: "law".into(), version: None, policies };
