@@ -50,8 +50,9 @@ async fn misp(hub: &TestGateway, number: u8, label: &str, attributes: Value) {
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
 }
 
+/// An indicator. Without the tag, a constituent's name would wait for a role.
 fn domain(name: &str) -> Value {
-    json!([{ "type": "domain", "value": name }])
+    json!([{ "type": "domain", "value": name, "Tag": [{ "name": "cresset:identifier=\"attacker\"" }] }])
 }
 
 async fn batch(hub: &TestGateway, number: u8, mut events: Value) {

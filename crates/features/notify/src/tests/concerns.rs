@@ -20,7 +20,10 @@ fn constituent(hub: &TestGateway, name: &str, rights: &[TestPermission]) -> Stri
 }
 
 async fn publish(hub: &TestGateway, (number, version): (u8, u64), label: &str, domains: &[&str]) {
-    let attributes = Vec::from_iter(domains.iter().map(|domain| json!({ "type": "domain", "value": domain })));
+    // Without the tag, a constituent's name would wait for a role.
+    let role = json!([{ "name": "cresset:identifier=\"attacker\"" }]);
+    let attributes =
+        Vec::from_iter(domains.iter().map(|domain| json!({ "type": "domain", "value": domain, "Tag": role })));
     let event = json!({ "Event": {
         "uuid": format!("0b1c2d3e-0000-4000-8000-0000000000{number:02x}"), "info": format!("Report {number}"),
         "timestamp": (1_790_000_000 + version).to_string(), "distribution": "3",

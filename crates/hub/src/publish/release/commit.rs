@@ -153,8 +153,7 @@ fn plan_kept_copy(
         return Ok(None);
     }
 
-    let unaddressed = PublishParameters { derived_from: None, ..parameters.without_recipients() };
-    let copy = plan_already_marked_object(service, planned.parsed.clone(), &unaddressed)?.pop();
+    let copy = plan_already_marked_object(service, planned.parsed.clone(), &parameters.without_recipients())?.pop();
     Ok(copy.map(|copy| PlannedPublish { plan: copy.plan, is_kept: true, ..planned.clone() }))
 }
 

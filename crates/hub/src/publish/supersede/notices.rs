@@ -306,8 +306,16 @@ fn plan_supersession_notice(
     let seed = AttributeSeed::new(object.native_digest);
 
     let addressing = Addressing { to: hubs.clone(), only: true, ..Addressing::default() };
-    let parameters =
-        PublishParameters { addressing, urgent, source: Some(NOTICES.to_owned()), ..PublishParameters::default() };
+
+    // It has no inputs, whose sectors could make a rule stop it.
+    let derived_from = Some(Box::default());
+    let parameters = PublishParameters {
+        addressing,
+        urgent,
+        derived_from,
+        source: Some(NOTICES.to_owned()),
+        ..PublishParameters::default()
+    };
     let planned =
         plan_already_marked_object(service, ParsedObject { object, warnings: Vec::new() }, &parameters)?.pop();
     Ok(PlannedPublish { seed: Some(seed), derivation: Derivation::None, ..planned.ok_or(PublishError::NotListed)? })

@@ -8,6 +8,7 @@ mod storing;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use cresset_hub::publish::request::PublishQuery;
 use cresset_interop::observable::Observable;
 use serde_json::json;
 
@@ -85,6 +86,35 @@ async fn registered_domains_are_guarded_and_networks_are_not() {
     assert!(!is_guarded("www.grid.example"));
     hub.set_assets("Grid", &["grid.example", "198.51.100.0/24"]);
     assert_eq!((is_guarded("www.grid.example"), is_guarded("198.51.100.7")), (true, false));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_is_about_the_sectors_of_the_assets_in_it_and_of_its_inputs() {
+    let hub = TestGateway::start().await;
+    hub.adopt_policy(
+        r#"@id("energy") @words("energy stays here") @except("exits") forbid (principal, action == Action::"release", resource)
+        when { resource.victimSectors.contains("energy") };"#,
+    );
+    let uuid = |number: u8| format!("0b1c2d3e-0000-4000-8000-0000000000{number:02x}");
+    let is_shared = async |number: u8, host: &str, input: Option<u8>| {
+        let event = json!({ "Event": {
+            "uuid": uuid(number), "timestamp": "1", "info": "Heron", "Tag": [{ "name": "tlp:green" }],
+            "Attribute": [{ "type": "domain", "value": host, "to_ids": false }],
+        }});
+        let derived_from = input.map(|input| uuid(input).parse().unwrap());
+        let query = PublishQuery { derived_from, hold_s: Some(0), ..PublishQuery::default() };
+        let answer = hub.publish_with(event.to_string(), query).await.unwrap();
+        answer.objects[0].hubs.iter().any(|hub| !hub.released.is_empty())
+    };
+    assert!(is_shared(1, "vpn.grid.example", None).await);
+
+    import(&hub, "organisation,sector,domains\nGrid,energy,grid.example").unwrap();
+    assert!(!is_shared(2, "vpn.grid.example", None).await);
+    assert!(!is_shared(3, "other.example", Some(2)).await);
+    assert!(is_shared(4, "other.example", Some(1)).await);
+
+    hub.context.accounts.update_account(&account(&hub, "Grid").id, |grid| grid.organisation.sector = None).unwrap();
+    assert!(is_shared(5, "vpn.grid.example", None).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
