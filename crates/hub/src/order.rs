@@ -86,8 +86,12 @@ impl PublishParameters {
         overrides: Option<Overrides>,
     ) -> impl Iterator<Item = ((ObjectUuid, ObjectVersion), EventAmendment)> {
         let destroy_by = find_destruction_deadline(table);
-        let amended =
-            EventAmendment { overrides, warning: None, destroy_by, matchable: allows_private_matching(table) };
+        let amended = EventAmendment {
+            overrides,
+            destroy_by,
+            matchable: allows_private_matching(table),
+            ..EventAmendment::default()
+        };
         let amended = Some(amended).filter(|amended| *amended != EventAmendment::default());
         amended.map(|amended| ((table.object, table.version), amended)).into_iter()
     }
@@ -104,6 +108,10 @@ pub struct EventAmendment {
     pub destroy_by: Option<UnixSeconds>,
     /// Whether it is matchable in its saved plan.
     pub matchable: bool,
+    /// Whether an operator's file gave it no UUID, so that it has one from its content.
+    pub has_derived_uuid: bool,
+    /// The stored list with its title and half of its values. If it has that list's UUID, a person has to confirm this.
+    pub resembles: Option<ObjectUuid>,
 }
 
 /// Whether the whole object that a release decision table is about may be offered for private matching.

@@ -523,6 +523,10 @@ impl fmt::Display for Interventions {
             changes.push(format!("answered {signs} sign(s) of restriction"));
         }
 
+        if changes.is_empty() && self.stated_version.is_some() {
+            changes.push("published it again with changes".to_owned());
+        }
+
         match self.user {
             Some(user) => write!(f, "user {user} {}", changes.join(" and "))?,
             None => write!(f, "the operator {}", changes.join(" and "))?,

@@ -122,7 +122,7 @@ fn test_raising_event_to_red(network: &mut Network<'_>, directory: &Path) -> Res
 
     let output = publish_expecting_exit_code(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
     ensure!(
-        output.contains("Stored at this hub only") && output.contains("(TLP:GREEN) is at LU: told"),
+        output.contains("Kept at this hub") && output.contains("(TLP:GREEN) is at LU: told"),
         "unexpected output: {output}"
     );
     wait_for_search_hits(network, "the notice", &value, 0)?;

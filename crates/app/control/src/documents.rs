@@ -134,35 +134,33 @@ impl ValidatedFile {
     }
 }
 
-/// The formats and the size of the files that have been read so far.
-#[derive(Default)]
-struct ImportTally {
-    has_misp: bool,
-    has_other_format: bool,
-    valid_bytes: usize,
-}
-
 impl ValidatedFiles {
     /// Reads and validates the files and folders given to `cresset publish`, before anything is sent to the hub. An
-    /// invalid file is normally listed in `failed`, and the others go ahead. If any file is in MISP format,
-    /// however, one invalid file aborts the whole command.
+    /// invalid file is listed in `failed`, and the others go ahead.
     pub fn read_and_validate(paths: &[PathBuf], options: &FileOptions) -> Result<Self, CommandError> {
         let files = expand_paths(paths, options)?;
         let mut result =
             Self { formats: Formats::default(), options: options.clone(), files: Vec::new(), failed: Vec::new() };
 
-        let mut tally = ImportTally::default();
+        let mut valid_bytes = 0;
         for path in files {
-            result.read_and_record_file(&path, &mut tally)?;
+            let mut document = match result.read_file(&path) {
+                Ok(document) => document,
+                Err(error) => {
+                    result.failed.push(error);
+                    continue;
+                }
+            };
 
-            // MISP files are published together or not at all.
-            if tally.has_misp {
-                result.fail_with_first_file_error()?;
+            // To bound memory, later files are read again before they are sent. A pipe cannot be read twice.
+            valid_bytes += document.bytes;
+            if !result.files.is_empty() && valid_bytes > BATCH_BYTES && path.is_file() && path != Path::new("-") {
+                document.text = None;
             }
+            result.files.push(document);
         }
 
-        // One error says enough if there was only one file, or if no file could be imported at all.
-        if result.files.is_empty() && (result.failed.len() == 1 || !tally.has_other_format) {
+        if result.files.is_empty() && result.failed.len() == 1 {
             result.fail_with_first_file_error()?;
         }
 
@@ -171,30 +169,11 @@ impl ValidatedFiles {
         Ok(result)
     }
 
-    /// Reads one file, and records it as valid or failed. Only an unreadable file or sidecar file is an error.
-    fn read_and_record_file(&mut self, path: &Path, tally: &mut ImportTally) -> Result<(), CommandError> {
-        let content = files::read_file_or_stdin(path, DOCUMENT_BYTES_MAX)?;
-        let imported = self.convert_file_to_document(content, path);
-        if let Ok((document, _)) = &imported {
-            tally.has_misp |= document.name == "misp";
-            tally.has_other_format |= document.name != "misp";
-        }
-
-        match imported.and_then(|imported| validate_document(path, imported)) {
-            Ok(mut document) => {
-                tally.valid_bytes += document.bytes;
-                document.inputs = inputs::read_sidecar(path)?;
-
-                // To bound memory, later files are read again before they are sent. A pipe cannot be read twice.
-                let exceeds_cache = !self.files.is_empty() && tally.valid_bytes > BATCH_BYTES;
-                if exceeds_cache && path.is_file() && path != Path::new("-") {
-                    document.text = None;
-                }
-                self.files.push(document);
-            }
-            Err(error) => self.failed.push(file_intake_error(path, &error)),
-        }
-        Ok(())
+    fn read_file(&self, path: &Path) -> Result<ValidatedFile, CommandError> {
+        let imported = self.convert_file_to_document(files::read_file_or_stdin(path, DOCUMENT_BYTES_MAX)?, path);
+        let document = imported.and_then(|imported| validate_document(path, imported));
+        let document = document.map_err(|error| file_intake_error(path, &error))?;
+        Ok(ValidatedFile { inputs: inputs::read_sidecar(path)?, ..document })
     }
 
     /// Removes and returns the error of the first invalid file, if there is one.
@@ -542,9 +521,11 @@ mod tests {
     }
 
     #[test]
-    fn one_bad_file_stops_all_and_is_named_with_line_and_column() {
+    fn one_bad_file_fails_alone_and_is_named_with_line_and_column() {
         let feed = folder(&[("a.json", "{\"info\":\"a\"}"), ("b.json", "{\n \"info\": \"b\",\n}")]);
-        let error = check(&feed, None).err().unwrap().to_string();
+        let documents = check(&feed, None).unwrap();
+        assert_eq!(names(&documents), [("a.json", 1)]);
+        let error = documents.failed[0].to_string();
         assert!(error.ends_with("b.json`: invalid JSON: unexpected `}` (line 3, column 1)"), "{error}");
         let empty = folder(&[("notes.txt", "")]);
         assert!(check(&empty, None).err().unwrap().to_string().contains("no files to publish"));
@@ -604,7 +585,7 @@ mod tests {
         assert_eq!(check(&events, Some("file")).unwrap().files.len(), 3);
 
         fs::write(events.path().join("b.json.inputs"), "\n17").unwrap();
-        let error = check(&events, None).err().unwrap().to_string();
+        let error = check(&events, None).unwrap().failed[0].to_string();
         assert!(error.ends_with("b.json.inputs`: `17` is neither UUID nor UUID@VERSION (line 2)"), "{error}");
     }
 

@@ -126,6 +126,33 @@ pub fn was_released_to_nobody(catalog: &Catalog, record: &ObjectRecord) -> Resul
     Ok(load_release_table(catalog, record)?.is_some_and(|table| table.groups_of_recipients().is_empty()))
 }
 
+/// Whether all these copies are local, and no hub got one. They may be of somebody else's event, so they own no UUID.
+pub(crate) fn are_unshared_copies(catalog: &Catalog, copies: &[ObjectRecord]) -> Result<bool, StoreError> {
+    for copy in copies {
+        if copy.origin != catalog.me || catalog.is_imported(&copy.object.uuid)? {
+            return Ok(false);
+        }
+        let Recipients::Recorded(tables) = load_recipients(catalog, copy)? else { return Ok(false) };
+        if tables.iter().any(|table| !table.groups_of_recipients().is_empty()) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+impl Catalog {
+    /// Drops the local copies that no hub got, because another hub's object with their UUID is about to be admitted.
+    pub fn yield_unshared_copies(&self, uuid: &ObjectUuid) -> Result<(), StoreError> {
+        let copies = load_accepted_versions(&self.store, uuid)?;
+        if copies.is_empty() || !are_unshared_copies(self, &copies)? {
+            return Ok(());
+        }
+
+        tracing::warn!(object = uuid.hyphenated(), "another hub's object replaces an unshared one with its UUID");
+        copies.iter().try_for_each(|copy| self.store.objects.set_status(&copy.object, ObjectStatus::Dropped))
+    }
+}
+
 /// Whether an operator named hubs or groups for the newest local version.
 pub fn has_named_recipients(catalog: &Catalog, uuid: &ObjectUuid) -> Result<bool, StoreError> {
     let Some(newest) = load_own_versions(catalog, uuid)?.pop() else { return Ok(false) };

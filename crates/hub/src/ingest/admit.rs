@@ -150,6 +150,7 @@ impl IngestBatch<'_> {
         };
 
         if object.record.standing == ObjectStatus::Admitted {
+            ingest.catalog.yield_unshared_copies(&view.share().uuid)?;
             self.sightings.extend(sightings::extract_sightings_with_leaf(&object.record, ingest.log.now(), &view));
         }
 
@@ -266,7 +267,10 @@ pub fn find_conflict_with_stored(
         return Ok(Some((NotAcceptedReason::Fork, "its owner's log has forked, and the object is in only one branch")));
     }
 
-    let versions = ownership::load_accepted_versions(&ingest.store, &object.uuid)?;
+    let mut versions = ownership::load_accepted_versions(&ingest.store, &object.uuid)?;
+    if ownership::are_unshared_copies(&ingest.catalog, &versions)? {
+        versions.clear();
+    }
     if versions.iter().any(|record| record.origin != origin) {
         return Ok(Some((NotAcceptedReason::OtherOwner, "another hub owns this uuid")));
     }

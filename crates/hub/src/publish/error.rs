@@ -111,8 +111,6 @@ pub enum PublishError {
     Imported { uuid: String },
     /// This version was already published with different content.
     OtherContent { uuid: String, version: ObjectVersion },
-    /// This version was already published with a later destroy-by time, or with none.
-    EarlierDestroyBy { uuid: String, version: ObjectVersion },
     /// This version number was already used for a supersession notice to some recipients.
     Superseded { uuid: String, version: ObjectVersion },
     /// A version that its owner withdrew.
@@ -212,10 +210,6 @@ impl Diagnostic for PublishError {
             Self::OtherContent { uuid, version } => Problem::hinted(
                 format!("object `{uuid}` was published as version {version} with different content or markings"),
                 "save it again at its source, so that it gets the next version",
-            ),
-            Self::EarlierDestroyBy { uuid, version } => Problem::hinted(
-                format!("version {version} of object `{uuid}` is published, and cannot get an earlier destroy-by time"),
-                "save it again at its source, so that it gets the next version, and publish that with this time",
             ),
             Self::Superseded { version, uuid } => Problem::hinted(
                 format!(

@@ -340,8 +340,6 @@ pub struct PlannedPublish {
     pub earlier_holders: Vec<EarlierVersionHolders>,
     /// A restore has lost the record of who got an earlier release. Known together with `earlier_holders`.
     pub(crate) has_unknown_holders: bool,
-    /// Hubs that have more of this same version than the plan gives them. Known together with `earlier_holders`.
-    pub(crate) remaining_holders: BTreeSet<HubId>,
     /// The earlier views that end whether or not this version arrives. Known once it is rehearsed or executed.
     pub(crate) superseded: Option<Box<SupersededViews>>,
     /// Set if it has a direct view whose openings could not be journaled.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::compressed::CompressedBuffer;
 use crate::inputs::DerivationInputs;
 
-/// `POST /v1/publish?media_type=&format=&title=&encoding=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&seen=&feed=&pap=&max_drop=&confirm_edition=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
+/// `POST /v1/publish?media_type=&format=&title=&encoding=&columns=&not_inspected=&group=&to=&only=&label=&distribution=&lane=&hold_s=&destroy_by=&retention=&matchable=&seen=&replaces=&new=&feed=&pap=&max_drop=&confirm_edition=&derived_from=&derived_from_bytes=&dry_run=&policy_bytes=&plan_out=&plan_bytes=` with the native document as body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PublishQuery {
@@ -60,6 +60,12 @@ pub struct PublishQuery {
     /// For `publish_file`: publish the list as the next edition of the feed with this name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub feed: Option<String>,
+    /// The UUID of the object whose next version a list, a rule file or a signed file is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
+    /// Such a file replaces nothing, even if it resembles a stored one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub new: bool,
     /// With `feed`: the PAP of a list that states none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pap: Option<String>,

@@ -74,6 +74,10 @@ pub(super) struct WithdrawnVersionDigests {
     /// Whether a restore had lost some or all of this own version, so that the digests do not cover it.
     #[n(11)]
     pub(super) is_incomplete: Option<bool>,
+    /// For the newest own version, unless the class is `error`: the lowest digests of its values, by which an edited
+    /// list is recognised.
+    #[n(12)]
+    pub(super) sample: Option<Vec<KeyedDigest>>,
 }
 
 /// The first version that this hub has after a personal-data withdrawal, compared with one withdrawn version.

@@ -183,6 +183,7 @@ mod tests {
 
     fn entry(name: &str, changed: u64, class: WithdrawReason, details: usize) -> SuppressionEntry {
         let withdrawn = WithdrawnVersionDigests {
+            sample: None,
             object: ObjectUuid([1; 16]),
             version: ObjectVersion(1),
             class: WithdrawCode(class),

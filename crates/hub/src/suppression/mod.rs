@@ -14,6 +14,7 @@ mod key;
 mod list;
 mod matcher;
 mod screening;
+mod successors;
 mod withdrawn;
 
 use std::path::Path;

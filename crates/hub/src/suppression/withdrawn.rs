@@ -1,6 +1,6 @@
 //! Adds withdrawn versions to the suppression list. A withdrawal only queues this: reading a large object must not delay hiding it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 use cresset_interop::fingerprint::{self, Fingerprint};
@@ -20,6 +20,8 @@ use crate::catalog::ownership::{has_all_units, load_release_table};
 use crate::tables::{RowChange, Table};
 
 const PAGE: usize = 64;
+/// How many digests stand for the values of an object.
+const SAMPLE_DIGESTS: usize = 32;
 
 /// The rows that queue withdrawn copies; write them together with the withdrawal, and then call [`SuppressionService::flag_pending_withdrawals`].
 pub(crate) fn build_pending_rows<'r>(
@@ -121,6 +123,7 @@ impl SuppressionService {
             correction: None,
             has_listed_value: Some(false),
             is_incomplete: Some(true),
+            sample: None,
         };
         if is_own && is_lost_version(&record) {
             self.inherit_listed_identities(&mut entry);
@@ -208,6 +211,10 @@ impl WithdrawnVersionDigests {
             self.content = key.digest_exact_content(schema, units);
         }
 
+        if self.is_own && self.is_newest && self.class.0 != WithdrawReason::Error {
+            self.sample = Some(key.sample_values(schema, units));
+        }
+
         // Screening uses binary search.
         for digests in [&mut self.identities, &mut self.content, &mut self.details] {
             digests.sort_unstable();
@@ -254,6 +261,12 @@ impl SuppressionKey {
 
     pub(super) fn digest_fingerprint(&self, fingerprint: &Fingerprint) -> KeyedDigest {
         self.digest("fingerprint", &fingerprint.to_bytes())
+    }
+
+    /// The lowest digests of an object's values. Two objects have as much of these in common as of all their values.
+    pub(super) fn sample_values(&self, schema: &dyn Schema, units: &Units) -> Vec<KeyedDigest> {
+        let digests = fingerprint::of_content(schema, units).map(|fingerprint| self.digest_fingerprint(&fingerprint));
+        BTreeSet::from_iter(digests).into_iter().take(SAMPLE_DIGESTS).collect()
     }
 
     /// The digests of a unit's details, each with whether it is the title.

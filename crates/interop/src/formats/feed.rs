@@ -274,19 +274,6 @@ impl<'a> ListDocument<'a> {
         serde_json::from_slice(document).ok()
     }
 
-    /// The number of values.
-    pub fn value_count(&self) -> usize {
-        self.event.attributes.len()
-    }
-
-    /// Up to `count` values, evenly spaced.
-    pub fn sample(&self, count: usize) -> Vec<String> {
-        let step = self.value_count().div_ceil(count.max(1)).max(1);
-        let sampled = self.event.attributes.iter().step_by(step);
-        let parsed = sampled.filter_map(|raw| serde_json::from_str::<ListAttribute<'_>>(raw.get()).ok());
-        parsed.map(|attribute| attribute.value.into_owned()).collect()
-    }
-
     /// The UUID that [`Self::into_answered_edition`] gives this feed.
     pub fn derive_uuid(&self, secret: &[u8; 32], owner: Option<ObjectUuid>) -> Option<ObjectUuid> {
         Some(derive_feed_uuid(secret, owner, &self.event.header.as_ref()?.name))

@@ -160,7 +160,7 @@ pub trait Format {
     /// # Errors
     /// Fails if the file is not of this format.
     fn normalise(&self, text: Vec<u8>, _hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
-        Ok(NormalisedDocument { document: text, lacks_timestamp: false })
+        Ok(NormalisedDocument { document: text, ..Default::default() })
     }
 
     /// Identity, version and label of each object of a normalised document, in order.

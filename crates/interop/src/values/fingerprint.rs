@@ -103,6 +103,13 @@ pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
     fingerprints
 }
 
+/// The values, names and longer texts in an object's elements, which an edit of other elements leaves as they are.
+pub fn of_content<'u>(schema: &'u dyn Schema, units: &'u Units) -> impl Iterator<Item = Fingerprint> + 'u {
+    let elements = units.iter().filter(|unit| !matches!(unit.kind, UnitKind::Container | UnitKind::Tag));
+    let fingerprints = elements.flat_map(move |unit| in_unit(schema, &unit));
+    fingerprints.filter(|fingerprint| matches!(fingerprint, Fingerprint::Value { .. } | Fingerprint::Text(_)))
+}
+
 /// The first value and times among a unit's fields.
 #[derive(Default)]
 struct ElementIdentity<'u> {

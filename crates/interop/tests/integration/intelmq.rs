@@ -19,7 +19,7 @@ const SAMPLE: &str = include_str!("../../../../testnet/samples/intelmq.ndjson");
 
 fn document(text: &str, label: Option<Tlp>) -> Result<Vec<u8>, IntakeError> {
     let normalised = IntelMqFormat.normalise(text.into(), &IntakeContext { secret: &[7; 32], groups: &[] })?;
-    let amendment = Amendment { label, distribution: None, timestamp: Some(1_790_000_000) };
+    let amendment = Amendment { uuid: None, label, distribution: None, timestamp: Some(1_790_000_000) };
     IntelMqFormat.amend(normalised.document, &[amendment; 8])
 }
 

@@ -19,6 +19,7 @@ fn read(file: &[u8], verdicts: &BTreeMap<signs::Fingerprint, SignVerdict>) -> Op
     let summaries = format.summarise(&document).ok()?;
     let label = |it: &cresset_interop::intake::IntakeSummary| Some(Tlp::Clear).filter(|label| it.takes_label(*label));
     let amendments = summaries.iter().map(|it| Amendment {
+        uuid: None,
         label: label(it),
         timestamp: it.timestamp.or(Some(1)),
         distribution: None,

@@ -10,9 +10,9 @@ pub enum ExitCode {
     Failure = 1,
     /// Wrong use of the command line.
     Usage = 2,
-    /// Stored durably, but not signed yet.
+    /// Stored durably, but it waits or is not signed yet.
     Pending = 3,
-    /// Policy released nothing.
+    /// Kept at this hub: no other gets it.
     NothingReleased = 4,
     /// The requested item does not exist.
     NotFound = 5,

@@ -46,8 +46,7 @@ pub struct PublishArguments {
     /// Have all hubs destroy the objects after a duration (90d, 12h), or as a configured retention class says.
     #[arg(long, value_name = "CLASS", conflicts_with = "plan")]
     pub(crate) retention: Option<String>,
-    /// Let other hubs learn by private matching that this hub has these values. The objects are stored here even if no other hub
-    /// receives them.
+    /// Let other hubs learn by private matching that this hub has these values.
     #[arg(long, conflicts_with = "plan")]
     pub(crate) matchable: bool,
     /// A source object, as UUID or UUID@VERSION, or a file that lists sources. Repeatable. When a source is withdrawn, the hub also
@@ -55,6 +54,12 @@ pub struct PublishArguments {
     /// you name others or `none`.
     #[arg(long, value_name = "UUID|LIST", conflicts_with = "plan")]
     pub(crate) derived_from: Vec<String>,
+    /// Publish a list, a rule file or a file shared unchanged as the next version of this object.
+    #[arg(long, value_name = "UUID", conflicts_with_all = ["plan", "feed"])]
+    pub(crate) replaces: Option<String>,
+    /// Publish such a file as a new object, even if it has the title and half of the values of a stored one.
+    #[arg(long, conflicts_with_all = ["plan", "feed", "replaces"])]
+    pub(crate) new: bool,
     /// If this publish restricts more than five stored STIX files, withdraw their earlier versions without waiting for `cresset
     /// publish confirm`.
     #[arg(long)]

@@ -5,9 +5,7 @@ use std::ops::Range;
 
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
-use cresset_api::output::publish::{
-    FileOutcome, PublishText, choose_pending_or_ok_code, exit_code, format_affected_objects,
-};
+use cresset_api::output::publish::{FileOutcome, PublishText, exit_code, format_affected_objects};
 use cresset_api::output::{self, join_abridged, pluralise_count};
 use cresset_api::publish::PUBLISH;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table, files, inputs};
@@ -32,6 +30,8 @@ pub(crate) const EXAMPLES: &[&str] = &[
     "cresset publish event.json --group energy --hold 5m",
     "cresset publish red.json --to EE,FI --lane urgent",
     "cresset publish indicators.csv --label green --title \"Phishing wave\"",
+    "cresset publish indicators.csv --label green --replaces 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e",
+    "cresset publish events/",
     "cresset publish --feed c2-servers c2.txt --label green --pap green",
     "cresset publish playbook.pdf --format file --label green",
     "cresset publish event.json --retention 90d",
@@ -92,14 +92,18 @@ fn publish_files(client: &ControlClient, arguments: &PublishArguments, output: O
     // A plan covers exactly one request, so all files must then fit in one batch.
     let is_one_plan = plan.is_some() || arguments.plan_out.is_some();
     let batches = if is_one_plan { vec![documents.require_single_batch()?] } else { documents.split_into_batches() };
-    let is_all_or_nothing = is_one_plan || documents.files.iter().any(|document| document.is_misp());
+    if arguments.replaces.is_some()
+        && let Some(second) = documents.files.get(1)
+    {
+        return Err(CommandError::input_error(&second.path, "`--replaces` takes one file", "publish each by itself"));
+    }
 
     let inputs = inputs::parse_derived_from(&arguments.derived_from)?;
     if decide_or_prompt_for_hold(&documents.files, arguments) {
         documents.hold_lists_with_unrecognised_text();
     }
 
-    let sender = BatchSender { client, arguments, documents: &documents, plan, policies, inputs, is_all_or_nothing };
+    let sender = BatchSender { client, arguments, documents: &documents, plan, policies, inputs, is_one_plan };
     send_batches_and_print_report(&sender, batches, output)
 }
 
@@ -116,13 +120,15 @@ fn send_batches_and_print_report(
         files: documents.failed.iter().map(FileOutcome::from_error).collect(),
         uuids_by_file: Vec::new(),
     };
-    let outcome = match sender.send_batches(batches, &mut report) {
-        Err(error) if report.answer.objects.is_empty() => return Err(error),
-        // After a later error, still report what has already been published.
-        outcome => outcome,
-    };
+    let outcome =
+        match batches.into_iter().try_for_each(|batch| sender.send_skipping_rejected_files(batch, &mut report)) {
+            Err(error) if report.answer.objects.is_empty() => return Err(error),
+            // After a later error, still report what has already been published.
+            outcome => outcome,
+        };
 
-    if documents.failed.is_empty() && documents.files.iter().all(|document| document.is_misp()) {
+    if report.files.iter().all(|file| file.error.is_none()) && documents.files.iter().all(|document| document.is_misp())
+    {
         report.files.clear();
     }
     if let Some(path) = &arguments.plan_out {
@@ -141,9 +147,13 @@ impl PublishCommandReport {
         if self.files.iter().any(|file| file.error.is_some()) {
             return ExitCode::Failure;
         }
+
+        let releases = self.answer.objects.iter().flat_map(|object| &object.hubs).any(|hub| !hub.released.is_empty());
         match exit_code(&self.answer) {
             // With `--matchable`, storing the objects without releasing them is a success.
-            ExitCode::NothingReleased if arguments.matchable => choose_pending_or_ok_code(&self.answer),
+            ExitCode::NothingReleased if arguments.matchable => ExitCode::Ok,
+            // A dry run leaves nothing waiting, and its plan is what an approval needs.
+            ExitCode::Pending if arguments.dry_run && releases => ExitCode::Ok,
             code => code,
         }
     }
@@ -197,35 +207,11 @@ struct BatchSender<'a> {
     policies: Option<PolicySourceText>,
     /// The `--derived-from` inputs, which apply to every file.
     inputs: Option<DerivationInputs>,
-    /// Whether one rejected file stops all others.
-    is_all_or_nothing: bool,
+    /// Whether a plan covers all files, so that none can be left out.
+    is_one_plan: bool,
 }
 
 impl BatchSender<'_> {
-    /// Sends the files of `cresset publish` to the hub, and adds each response to `report`. Each batch is a range
-    /// of file indices that goes in one request, in order. A file that the hub rejects is skipped, unless all files
-    /// must be published together. Any other error ends the sending.
-    fn send_batches(&self, batches: Vec<Range<usize>>, report: &mut PublishCommandReport) -> Result<(), CommandError> {
-        if !self.is_all_or_nothing {
-            return batches.into_iter().try_for_each(|batch| self.send_skipping_rejected_files(batch, report));
-        }
-
-        let dry_run = self.arguments.dry_run;
-
-        // The hub validates only one request atomically, so validate all batches with a dry run first.
-        if batches.len() > 1 && !dry_run {
-            for batch in &batches {
-                self.send_batch_identifying_rejected_file(batch.clone(), /* dry_run */ true)?;
-            }
-        }
-
-        for batch in batches {
-            let answer = self.send_batch_identifying_rejected_file(batch.clone(), dry_run)?;
-            report.merge_batch_response(answer, self, batch);
-        }
-        Ok(())
-    }
-
     /// Sends one batch. If the hub rejects a file in it, halves the batch until that file is alone, so that the
     /// others are published.
     fn send_skipping_rejected_files(
@@ -234,11 +220,13 @@ impl BatchSender<'_> {
         report: &mut PublishCommandReport,
     ) -> Result<(), CommandError> {
         let is_only_file = self.documents.files.len() == 1 && self.documents.failed.is_empty();
-        match self.send_batch(batch.clone(), self.arguments.dry_run) {
+        match self.send_batch(batch.clone()) {
             Ok(answer) => report.merge_batch_response(answer, self, batch),
 
             // Skipping a file would not help: there is no other, or the files are not to blame.
-            Err(error) if is_only_file || !self.probe_whether_file_caused_error(&error) => return Err(error),
+            Err(error) if is_only_file || self.is_one_plan || !self.probe_whether_file_caused_error(&error) => {
+                return Err(error);
+            }
 
             // The rejected file is found. Report it and carry on.
             Err(error) if batch.len() == 1 => {
@@ -253,7 +241,7 @@ impl BatchSender<'_> {
         Ok(())
     }
 
-    fn send_batch(&self, batch: Range<usize>, dry_run: bool) -> Result<PublishResponse, CommandError> {
+    fn send_batch(&self, batch: Range<usize>) -> Result<PublishResponse, CommandError> {
         let front = self.policies.as_ref().map(|policies| policies.text().into()).or_else(|| self.plan.clone());
         let inputs = self.collect_derivation_inputs(batch.start).map(String::from);
         let query = PublishQuery {
@@ -262,7 +250,7 @@ impl BatchSender<'_> {
             policy_bytes: self.policies.as_ref().map(|policies| policies.text().len() as u64),
             plan_out: self.arguments.plan_out.is_some(),
             plan_bytes: self.plan.as_ref().map(|plan| plan.len() as u64),
-            ..self.build_query(self.documents.media_type(batch.start), dry_run)
+            ..self.build_query(self.documents.media_type(batch.start), self.arguments.dry_run)
         };
         let front = [inputs.unwrap_or_default().into_bytes(), front.unwrap_or_default()].concat();
         let body = self.documents.append_batch(front, batch)?;
@@ -276,47 +264,11 @@ impl BatchSender<'_> {
         inputs::merge_input_lists(self.inputs.iter().chain(own).cloned())
     }
 
-    /// Like [`Self::send_batch`], but on error tries the files individually to name the first rejected one.
-    fn send_batch_identifying_rejected_file(
-        &self,
-        batch: Range<usize>,
-        dry_run: bool,
-    ) -> Result<PublishResponse, CommandError> {
-        self.send_batch(batch.clone(), dry_run).map_err(|error| self.trace_error_to_file(batch, error))
-    }
-
-    /// Returns an error that names the batch's rejected file, or else `error` itself.
-    fn trace_error_to_file(&self, batch: Range<usize>, error: CommandError) -> CommandError {
-        let is_one_derived_file = batch.len() == 1 && self.documents.derivation_inputs(batch.start).is_some();
-        if is_one_derived_file && self.probe_whether_file_caused_error(&error) {
-            return self.attribute_error_to_file(batch.start, error);
-        }
-        if batch.len() > 1 && self.probe_whether_file_caused_error(&error) {
-            return self.probe_for_first_rejection(batch).unwrap_or(error);
-        }
-        error
-    }
-
-    /// Tries each file in a dry run of its own, and returns the hub's first rejection, with that file's name.
-    fn probe_for_first_rejection(&self, batch: Range<usize>) -> Option<CommandError> {
-        for file in batch {
-            let Ok(body) = self.documents.append_batch(Vec::new(), file..file + 1) else { continue };
-            let result = self.send_dry_run(body, self.documents.media_type(file));
-            if let Err(refusal @ CommandError::Client(ClientError::Refused(_))) = result {
-                return Some(self.attribute_error_to_file(file, refusal));
-            }
-        }
-        None
-    }
-
-    fn send_dry_run(&self, body: Vec<u8>, media_type: Option<&str>) -> Result<PublishResponse, CommandError> {
-        Ok(self.client.upload(PUBLISH, &self.build_query(media_type, true), body)?)
-    }
-
     fn probe_whether_file_caused_error(&self, error: &CommandError) -> bool {
         let is_refusal =
             matches!(error, CommandError::Client(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Refused);
-        is_refusal && self.send_dry_run(PROBE.to_vec(), None).is_ok()
+        let query = PublishQuery { replaces: None, ..self.build_query(None, true) };
+        is_refusal && self.client.upload(PUBLISH, &query, PROBE.to_vec()).is_ok()
     }
 
     /// Attributes a rejection by the hub to one file.
@@ -337,6 +289,8 @@ impl BatchSender<'_> {
             destroy_by: arguments.destroy_by.clone(),
             retention: arguments.retention.clone(),
             matchable: arguments.matchable,
+            replaces: arguments.replaces.clone(),
+            new: arguments.new,
             lane: arguments.lane.into(),
             confirm_withdrawals: arguments.confirm_withdrawals,
             max_drop: arguments.max_drop,
@@ -482,6 +436,7 @@ mod tests {
                 affected: Vec::new(),
                 inputs: None,
                 feed: None,
+                ..PublishedObject::default()
             }],
             plan: None,
             hold: None,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use cresset_api::caller::Caller;
+use cresset_api::output::publish::format_totals;
 use cresset_api::publish::PUBLISH;
 use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_hub::error::ServiceError;
@@ -16,12 +17,13 @@ use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::intake::DOCUMENT_BYTES_MAX;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::{HoldResponse, PublishResponse, Reassessment};
+use cresset_hub::publish::response::{HoldResponse, Outcome, PublishResponse, Reassessment};
 use cresset_hub::withdrawal::Withdrawals;
 use cresset_interop::feed::FeedOptions;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_policy::source::SOURCE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::log::events::ActionKind;
 use serde::{Deserialize, Serialize};
 
 use crate::documents::{FEED_COLUMNS, FeedColumns, FeedColumnsQuery};
@@ -64,7 +66,19 @@ async fn publish_upload(
     let list_bytes_max = if query.derived_from_bytes.is_some() { INPUT_LIST_BYTES_MAX } else { 0 };
     let body = call.read_upload(DOCUMENT_BYTES_MAX + plan_bytes_max + policy_bytes_max + list_bytes_max).await?;
     let query = PublishQuery { saves_plan: query.plan_out, ..query };
-    Ok(control.publish(call.caller, body, query).await?)
+    let is_dry_run = query.dry_run;
+    let response = control.publish(call.caller, body, query).await?;
+
+    // The usual record names the first object, which would read as its release.
+    let summary = match &response.objects[..] {
+        [object] if object.outcome == Outcome::Shared => None,
+        [object] => Some(format!("{} ({})", object.uuid, object.outcome.name())),
+        objects => Some(format_totals(objects, 0)),
+    };
+    if let (Some(summary), Some(uid), false) = (summary, call.caller.uid, is_dry_run) {
+        control.publisher.log().activity.record_order(ActionKind::OtherChange, uid, format!("publish {summary}"));
+    }
+    Ok(response)
 }
 
 /// The command line reads a list itself, and needs the columns of its earlier editions for that.

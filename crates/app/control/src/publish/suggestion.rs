@@ -38,6 +38,7 @@ fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<
         ("--to", &arguments.to),
         ("--destroy-by", &arguments.destroy_by),
         ("--retention", &arguments.retention),
+        ("--replaces", &arguments.replaces),
     ];
 
     let mut options = Vec::new();
@@ -52,15 +53,13 @@ fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<
     for input in &arguments.derived_from {
         options.push(format!("--derived-from {}", quote_for_shell(input)));
     }
-    if arguments.only {
-        options.push("--only".to_owned());
-    }
-    if arguments.matchable {
-        options.push("--matchable".to_owned());
-    }
-    if arguments.options.not_inspected {
-        options.push("--not-inspected".to_owned());
-    }
+    let flags = [
+        ("--only", arguments.only),
+        ("--new", arguments.new),
+        ("--matchable", arguments.matchable),
+        ("--not-inspected", arguments.options.not_inspected),
+    ];
+    options.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()));
     options
 }
 

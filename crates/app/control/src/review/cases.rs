@@ -145,6 +145,7 @@ impl ReviewService {
     ) -> Result<(), ServiceError> {
         if decision == HeldObjectDecision::Admit {
             self.ensure_releasable(case)?;
+            self.catalog.yield_unshared_copies(&case.object.uuid)?;
             self.record_sightings(case)?;
             record_admission(&self.store, &case.object.uuid, self.log.now())?;
         }

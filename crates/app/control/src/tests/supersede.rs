@@ -110,12 +110,12 @@ async fn a_hub_that_cannot_be_told_is_named_and_told_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stricter_label_without_a_new_timestamp_is_refused_not_ignored() {
+async fn a_stricter_label_without_a_new_timestamp_makes_the_next_version() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;
     publish(hub, event(100, "tlp:green", 3), "").await;
-    let refused = hub.publishing.publish(ALICE, event(100, "tlp:red", 3), options("")).await.unwrap_err();
-    assert!(refused.message.contains("different content or markings"), "{refused}");
+    assert_eq!(publish(hub, event(100, "tlp:red", 3), "").await.version, 102);
+    assert_eq!(served(hub).await.0, 102);
 }
 
 #[tokio::test(flavor = "multi_thread")]

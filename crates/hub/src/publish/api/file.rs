@@ -13,7 +13,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
 use cresset_protocol::object::marking::Marking;
 
-use super::feed::{FeedPublisher, find_similar_published_lists};
+use super::feed::FeedPublisher;
 use super::submit::split_off_prefix;
 use crate::error::ServiceError;
 use crate::inputs::DerivationInputs;
@@ -88,25 +88,15 @@ impl Publisher {
         let prefix = split_off_prefix(&mut body, query.policy_bytes.or(query.plan_bytes).unwrap_or(0))?;
 
         // Convert the file. An edition of a feed, a list that replaces its last issue, is published separately.
-        let (document, mut notes) = self.convert_to_document(body, &mut query).await?;
+        let (mut document, notes, _) = self.import_with_layout(body, &mut query).await?;
         if is_imported_edition(&document) {
             let response = self.publish_edition(FeedPublisher::Operator(user), prefix, document, query).await?;
             return Ok(add_warnings(response, notes));
         }
 
-        // Note which stored lists it resembles. Then put the prefix back in front, where `publish` expects it.
-        let (similar, mut document) = self
-            .run_blocking_with_service(move |service| Ok((find_similar_published_lists(service, &document)?, document)))
-            .await?;
+        // Put the prefix back in front, where `publish` expects it.
         document.splice(..0, prefix);
-        let response = self.publish(user, document, query).await?;
-
-        // Suggest a feed if the file resembles a stored list, unless it has just replaced that list.
-        let was_replaced = |uuid: String| response.objects.iter().any(|object| object.uuid == uuid);
-        if let Some((_, warning)) = similar.into_iter().find(|(uuid, _)| !was_replaced(uuid.hyphenated())) {
-            notes.push(warning);
-        }
-        Ok(add_warnings(response, notes))
+        Ok(add_warnings(self.publish(user, document, query).await?, notes))
     }
 
     /// Publishes a list as the next edition of the feed that the query names.
@@ -120,17 +110,8 @@ impl Publisher {
         Ok(add_warnings(self.publish_edition(sender, Vec::new(), document, query).await?, notes))
     }
 
-    /// Converts a file to a document and sets the query's media type, unless it has one. Also returns notes on skipped parts.
-    pub async fn convert_to_document(
-        self: &Arc<Self>,
-        file: Vec<u8>,
-        query: &mut PublishQuery,
-    ) -> Result<(Vec<u8>, Vec<String>), ServiceError> {
-        self.import_with_layout(file, query).await.map(|(document, notes, _)| (document, notes))
-    }
-
-    /// Converts an uploaded file, such as a CSV list, to a document that can be published, like
-    /// [`Publisher::convert_to_document`]. Returns the document, notes for the publisher, and for a list its
+    /// Converts an uploaded file, such as a CSV list, to a document that can be published.
+    /// Returns the document, notes for the publisher, and for a list its
     /// layout: how each column and line was interpreted. The options that it applies are taken out of `query`.
     pub async fn import_with_layout(
         self: &Arc<Self>,
@@ -242,6 +223,9 @@ impl ConversionOptions {
         let feed = match (query.feed.take(), query.pap.take()) {
             (Some(_), _) if query.seen.is_some() => {
                 return Err(ServiceError::usage_error("`feed` cannot be combined with `seen`"));
+            }
+            (Some(_), _) if query.replaces.is_some() || query.new => {
+                return Err(ServiceError::usage_error("`feed` cannot be combined with `replaces` or `new`"));
             }
             (Some(name), pap) => Some(FeedOptions::parse(&name, pap.as_deref()).map_err(PublishError::Intake)?),
             (None, Some(_)) => return Err(ServiceError::usage_error("`pap` needs `feed`")),

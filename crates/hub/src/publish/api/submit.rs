@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cresset_policy::{Addressing, Engine};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::{StorageProblem, StoreError};
 use data_encoding::BASE64;
@@ -11,7 +12,7 @@ use crate::error::ServiceError;
 use crate::order::{OPERATORS, PublishParameters};
 use crate::policy::national;
 use crate::publish::intake::normalise::{self, IntakeOptions};
-use crate::publish::intake::{destroy_by, related};
+use crate::publish::intake::{Identity, destroy_by, related};
 use crate::publish::plan::{planner, suppressed};
 use crate::publish::release::commit::add_new_entries;
 use crate::publish::release::decide::{Decision, Submission, build_entry};
@@ -92,7 +93,12 @@ impl Publisher {
             // Publish it, now or after a waiting time, and update the stored documents that inherit markings from it.
             PreparedPublish::Release(request) => {
                 let caller = PublishCaller::Operator { confirms: query.confirm_withdrawals };
-                self.publish_and_update_dependent_markings(request, caller).await
+                let other_lists = collect_lists_not_replaced(&request);
+                let response = self.publish_and_update_dependent_markings(request, caller).await?;
+                if !other_lists.is_empty() {
+                    self.run_blocking_with_service(move |service| end_questions_about(service, &other_lists)).await?;
+                }
+                Ok(response)
             }
         }
     }
@@ -121,6 +127,7 @@ impl Publisher {
                 .await?;
             (native, PublishMode::Plan(Box::new(plan)))
         } else {
+            let options = IntakeOptions { identity: parse_identity(query)?, ..options };
             let (native, parameters) =
                 self.normalise_document_and_pin_inputs(body, options, user, self.resolve_parameters(query)?).await?;
             if query.dry_run {
@@ -158,8 +165,7 @@ impl Publisher {
     ) -> Result<(Vec<u8>, PublishParameters), ServiceError> {
         self.run_blocking_with_service(move |service| {
             let format = service.find_format(parameters.media_type.as_deref());
-            let destroy_by = destroy_by::requested_destroy_by_time(&parameters, service.log.now());
-            let options = IntakeOptions { matchable: options.matchable || parameters.matchable, destroy_by, ..options };
+            let options = IntakeOptions { matchable: options.matchable || parameters.matchable, ..options };
             let (native, amendments) = normalise::prepare_document(service, format, bytes, options, user)?;
 
             let derived_from = match &parameters.derived_from {
@@ -272,6 +278,42 @@ impl Publisher {
     }
 }
 
+fn parse_identity(query: &PublishQuery) -> Result<Identity, ServiceError> {
+    let Some(uuid) = &query.replaces else {
+        return Ok(match (query.new, &query.source) {
+            (true, _) => Identity::New,
+            (false, None) => Identity::Ask,
+            (false, Some(_)) => Identity::ByContent,
+        });
+    };
+
+    if query.new {
+        return Err(ServiceError::usage_error("`replaces` cannot be combined with `new`"));
+    }
+    let uuid = ObjectUuid::parse_hyphenated(uuid).map_err(|_| {
+        ServiceError::usage_error("`replaces` is not a UUID")
+            .with_hint("`cresset list --from self` shows this hub's objects")
+    })?;
+    Ok(Identity::Replaces(uuid))
+}
+
+/// The stored lists that files resemble which are published as new objects.
+fn collect_lists_not_replaced(request: &ReleaseRequest) -> Vec<ObjectUuid> {
+    let PublishMode::Order(parameters) = &request.mode else { return Vec::new() };
+    let amendments = parameters.amendments.iter();
+    amendments.filter_map(|((uuid, _), amendment)| amendment.resembles.filter(|list| list != uuid)).collect()
+}
+
+/// Removes from the waiting room what may have replaced these lists, because `--new` has answered that.
+fn end_questions_about(service: &Publisher, lists: &[ObjectUuid]) -> Result<(), ServiceError> {
+    for list in lists {
+        let mut entries = service.review.find_waiting(list)?;
+        entries.retain(|(_, waiting)| waiting.causes.contains(&Cause::SameList(*list)));
+        service.review.remove_waiting(&entries)?;
+    }
+    Ok(())
+}
+
 /// Takes trial policies from the start of a body. They are not in force, so they must never decide a release.
 fn split_off_trial_policies(body: &mut Vec<u8>, length: u64, query: &PublishQuery) -> Result<String, ServiceError> {
     if !query.dry_run || query.plan_out || query.plan_bytes.is_some() {
@@ -287,8 +329,8 @@ fn check_options_for_saved_plan(query: &PublishQuery, options: IntakeOptions) ->
         "recipients, a lane, a label, a distribution or a dry run"
     } else if query.destroy_by.is_some() || query.retention.is_some() {
         "a destroy-by time or retention class"
-    } else if query.matchable {
-        "`matchable`"
+    } else if query.matchable || query.replaces.is_some() || query.new {
+        "`matchable`, `replaces` or `new`"
     } else if query.derived_from.is_some() {
         "a list of inputs"
     } else {

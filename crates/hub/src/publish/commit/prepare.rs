@@ -4,8 +4,6 @@
 //! them. A recipient that has a view acknowledges it and stores nothing.
 
 use super::view_source::build_view_source;
-use std::collections::BTreeSet;
-
 use cresset_policy::DeliveryMode;
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader};
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, UnixSeconds};
@@ -22,7 +20,7 @@ use crate::log::records::LeafMaker;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
 use crate::publish::intake::parsing::adopt_stored_digest;
-use crate::publish::plan::{repeat, suppressed};
+use crate::publish::plan::suppressed;
 use crate::publish::supersede::notices::{self, SupersessionNotice};
 use crate::publish::supersede::restriction;
 use crate::publish::{PlannedPublish, PublishError, Publisher, derived};
@@ -139,9 +137,6 @@ pub(in crate::publish) fn rehearse_append(
 
     let stores_version = notices::record_outdated_holders(service, planned, parameters)?;
     restriction::set_superseded_views(service, planned)?;
-    if has_versions {
-        repeat::check_destroy_by(service, planned)?;
-    }
 
     let is_new = if planned.plan.releases_nothing() { stores_version } else { previous.is_none() };
     if is_new && has_versions {
@@ -217,10 +212,6 @@ fn plan_log_changes_and_redeliver(
     let supersession = notices::plan_supersession(service, planned, parameters)?;
     planned.has_unknown_holders = supersession.has_unknown_holders;
     planned.earlier_holders = supersession.holders;
-    if has_versions {
-        repeat::check_destroy_by(service, planned)?;
-        planned.remaining_holders = repeat::find_holders_exceeding_plan(service, planned)?;
-    }
 
     // A repeat is delivered again, and needs a new release if its old messages cannot be reused.
     let is_released_again = previous.is_some() && !redeliver_if_newest(service, planned, &records)?;
@@ -395,22 +386,6 @@ fn requeue_planned_views(service: &Publisher, planned: &PlannedPublish) -> Resul
         };
         for hub in &view.hubs {
             if !requeue_delivery(service, &log, index, *hub)? {
-                return Ok(false);
-            }
-        }
-    }
-    Ok(true)
-}
-
-/// [`requeue_planned_views`] for the release of a local copy, and for those of its recipients that are in `hubs`.
-pub(in crate::publish) fn requeue_stored_views(
-    service: &Publisher,
-    copy: &ObjectRecord,
-    hubs: &BTreeSet<HubId>,
-) -> Result<bool, StoreError> {
-    for view in service.catalog.load_views_of_copy(copy)?.iter().filter(|view| view.is_direct) {
-        for hub in view.hubs.intersection(hubs) {
-            if !requeue_delivery(service, &view.leaf.log, view.leaf.index, *hub)? {
                 return Ok(false);
             }
         }

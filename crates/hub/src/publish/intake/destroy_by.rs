@@ -8,8 +8,6 @@ use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::schema::FieldRoles;
-use cresset_provenance::StoreError;
-use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -45,31 +43,6 @@ pub(in crate::publish) fn parse_future_time(text: &str, now: UnixSeconds) -> Res
     })?;
     let time = u64::try_from(time.as_second()).ok().filter(|time| *time > now.0);
     time.map(UnixSeconds).ok_or_else(|| ServiceError::usage_error("the destroy-by time has passed already"))
-}
-
-/// The destroy-by time that the options give to a version published at `now`.
-pub(in crate::publish) fn requested_destroy_by_time(
-    parameters: &PublishParameters,
-    now: UnixSeconds,
-) -> Option<UnixSeconds> {
-    let by_class = parameters.retain_s.map(|seconds| UnixSeconds(now.0.saturating_add(seconds)));
-    by_class.into_iter().chain(parameters.destroy_by).min()
-}
-
-/// Whether a local copy that is not withdrawn would be kept beyond `time`.
-pub(in crate::publish) fn is_kept_beyond(
-    service: &Publisher,
-    copy: &ObjectRecord,
-    time: UnixSeconds,
-) -> Result<bool, StoreError> {
-    if copy.standing != ObjectStatus::Own {
-        return Ok(false);
-    }
-
-    // The record has the earliest time of any unit, so it only stands in for a lost table.
-    let published = load_release_table(&service.catalog, copy)?
-        .map_or(copy.retain_until, |table| find_destruction_deadline(&table));
-    Ok(published.is_none_or(|published| time < published))
 }
 
 /// Marks all units with the earliest destroy-by time from the request, the saved plan and the retention tags.

@@ -8,24 +8,24 @@ use cresset_interop::feed::{Edition, ListDocument, is_imported_edition};
 use cresset_interop::intake::{
     Amendment, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel, decode,
 };
-use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::{Format, Warning};
 use cresset_policy::Overrides;
 use cresset_policy::plan::file::PlanFile;
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::numbering::load_assigned_version;
-use super::{destroy_by, related};
+use super::identity::{Identified, Identity, identify};
+use super::numbering::{load_assigned_version, load_overrides};
+use super::related;
+use crate::catalog::VERSION_STEP;
 use crate::catalog::ownership::load_own_versions;
-use crate::catalog::{VERSION_STEP, has_purpose};
 use crate::order::{EventAmendment, EventAmendments, allows_private_matching};
 use crate::publish::{PublishError, Publisher};
-use crate::review::RememberedAnswers;
+use crate::review::{self, RememberedAnswers};
 use crate::tables::Table;
 
 /// Maximum document size after decompression.
@@ -41,10 +41,10 @@ pub struct IntakeOptions {
     pub label: Option<Tlp>,
     /// The distribution level that replaces a narrower one.
     pub distribution: Option<u8>,
-    /// Whether to mark the objects for private matching. An object stored without that mark needs a new version.
+    /// Whether to mark the objects for private matching.
     pub matchable: bool,
-    /// The requested destroy-by time. An object that is stored for longer needs a new version.
-    pub destroy_by: Option<UnixSeconds>,
+    /// Which object a file without a UUID is.
+    pub identity: Identity,
 }
 
 impl IntakeOptions {
@@ -55,8 +55,10 @@ impl IntakeOptions {
             label: overrides().find_map(|overrides| overrides.label),
             distribution: overrides().find_map(|overrides| overrides.distribution).map(|(_, to)| to),
             matchable: plan.objects.iter().all(|object| allows_private_matching(&object.table)),
-            // The version for that time was assigned when the plan was made.
-            destroy_by: None,
+            identity: match &plan.objects[..] {
+                [only] => Identity::Planned(only.table.object),
+                _ => Identity::Ask,
+            },
         }
     }
 }
@@ -151,14 +153,27 @@ fn normalise_and_amend(
         normalised.document = related::reassign_reused_uuids(service, normalised.document, &secret)?;
     }
 
-    if options.label.is_none() && options.distribution.is_none() && !normalised.lacks_timestamp {
+    let has_options = options.label.is_some()
+        || options.distribution.is_some()
+        || matches!(options.identity, Identity::Replaces(_) | Identity::Planned(_));
+    if !has_options && !normalised.lacks_timestamp {
         return Ok((normalised.document, EventAmendments::new()));
     }
 
+    let events = format.summarise(&normalised.document)?;
+    let identities = identify(service, format, &normalised, &events, options.identity)?;
     let mut edits = Vec::new();
     let mut amendments = EventAmendments::new();
-    for event in format.summarise(&normalised.document)? {
-        edits.push(plan_and_record_event_amendment(service, &event, options, user, &secret, &mut amendments)?);
+    for (event, identified) in events.iter().zip(identities) {
+        edits.push(plan_and_record_event_amendment(
+            service,
+            event,
+            identified,
+            options,
+            user,
+            &secret,
+            &mut amendments,
+        )?);
     }
     Ok((format.amend(normalised.document, &edits)?, amendments))
 }
@@ -169,44 +184,44 @@ fn normalise_and_amend(
 fn plan_and_record_event_amendment(
     service: &Publisher,
     event: &IntakeSummary,
+    Identified { uuid, has_derived_uuid, mut resembles }: Identified,
     options: IntakeOptions,
     user: Option<u32>,
     secret: &[u8; 32],
     amendments: &mut EventAmendments,
 ) -> Result<Amendment, PublishError> {
-    let uuid = event.uuid.ok_or(PublishError::Parse(cresset_interop::ParseError::NoUuid("event")))?;
-
     // An option counts only for the events that it changes.
     let label = options.label.filter(|label| event.takes_label(*label));
     let level = options.distribution.filter(|level| event.takes_distribution(*level));
     let requested = Overrides { label, distribution: event.distribution.zip(level), ..Overrides::default() };
     let is_overridden = requested != Overrides::default();
 
-    // The event's timestamp is its version. A published version cannot change, so different overrides may need a
-    // later one. Without a timestamp, the hub assigns the version.
-    let stated = event.timestamp.map(ObjectVersion);
-    let content_digest = event.digest.unwrap_or_default();
-    let version = match stated {
-        Some(stated) if is_overridden => choose_version_for_overrides(service, &uuid, stated, &requested)?,
-        Some(stated) => stated,
-        None => assign_version_by_content(service, &uuid, secret, content_digest, &requested, options)?,
+    let version = match event.timestamp {
+        Some(stated) => ObjectVersion(stated),
+        None => assign_version_by_content(service, &uuid, secret, event.digest.unwrap_or_default(), &requested)?,
     };
 
-    // The audit record says who overrode what, and which version the file stated.
-    let stated_version = stated.filter(|stated| *stated != version);
-    let overrides = is_overridden.then_some(Overrides { stated_version, user, ..requested });
-    let warning = build_unapplied_label_warning(event, options);
-    amendments.insert((uuid, version), EventAmendment { overrides, warning, ..EventAmendment::default() });
+    // A person has already said that this very content replaces the list.
+    if resembles.is_some()
+        && load_own_versions(&service.catalog, &uuid)?.iter().any(|copy| copy.object.version == version)
+    {
+        resembles = None;
+    }
 
-    Ok(Amendment { label, distribution: level, timestamp: Some(version.0) })
+    // The audit record says who overrode what.
+    let overrides = is_overridden.then_some(Overrides { user, ..requested });
+    let warning = build_unapplied_label_warning(event, options);
+    let amendment = EventAmendment { overrides, warning, has_derived_uuid, resembles, ..EventAmendment::default() };
+    amendments.insert((uuid, version), amendment);
+
+    Ok(Amendment { label, distribution: level, timestamp: Some(version.0), uuid: has_derived_uuid.then_some(uuid) })
 }
 
 /// [`prepare_document`] without options for a STIX bundle whose UUID this hub has just made, and whose objects are validated. Nothing is parsed.
 pub fn prepare_validated_bundle(service: &Publisher, uuid: ObjectUuid, bundle: &str) -> Result<Vec<u8>, PublishError> {
     let secret = load_or_create_uuid_secret(service)?;
     cresset_interop::stix::normalise_validated(uuid, bundle, |digest| {
-        assign_version_by_content(service, &uuid, &secret, digest, &Overrides::default(), IntakeOptions::default())
-            .map(|version| version.0)
+        assign_version_by_content(service, &uuid, &secret, digest, &Overrides::default()).map(|version| version.0)
     })
 }
 
@@ -234,27 +249,6 @@ fn build_unapplied_label_warning(event: &IntakeSummary, options: IntakeOptions) 
     }
 }
 
-/// Returns the stated version, or a later one if it was already published with different overrides: versions are immutable.
-fn choose_version_for_overrides(
-    service: &Publisher,
-    uuid: &ObjectUuid,
-    stated: ObjectVersion,
-    requested: &Overrides,
-) -> Result<ObjectVersion, PublishError> {
-    let Some(newest) = load_own_versions(&service.catalog, uuid)?.pop() else { return Ok(stated) };
-    let record = service.store.logs.audit_part(&newest.object.log, newest.object.index)?;
-    let before = record.and_then(|record| Overrides::of_record(&record.audit)).unwrap_or_default();
-    let newest = newest.object.version;
-
-    Ok(if before.stated_version.unwrap_or(newest) != stated {
-        stated
-    } else if (before.label, before.distribution) == (requested.label, requested.distribution) {
-        newest
-    } else {
-        ObjectVersion(newest.0.saturating_add(VERSION_STEP))
-    })
-}
-
 /// Chooses a version number for an event without a timestamp: the time at which its content was first seen. The
 /// choice is stored, so that submitting the same file again, for example after a dry run with a saved plan, gives
 /// the same version.
@@ -264,25 +258,28 @@ fn assign_version_by_content(
     secret: &[u8; 32],
     content_digest: [u8; 32],
     overrides: &Overrides,
-    options: IntakeOptions,
 ) -> Result<ObjectVersion, PublishError> {
     // Fingerprint the content together with the publisher's overrides: changing either makes a new version.
     let digest = domain::NATIVE.digest(&[&secret[..], &content_digest[..], &codec::encode(overrides)[..]]);
     let last_assigned = load_assigned_version(service, uuid)?;
 
-    // The newest stored version is outdated if it lacks a requested marking, or is an edition due for renewal.
+    // The newest version still stands for the assigned one if the hub only numbered that again, for narrower terms.
     let mut newest = None;
-    let mut is_outdated = false;
+    let mut current = None;
     if let Some(record) = load_own_versions(&service.catalog, uuid)?.pop() {
-        newest = Some(record.object.version.0);
-        is_outdated = lacks_requested_marking(service, &record, options)?;
-        is_outdated |= is_feed_edition_stale(service, &record)?;
+        let version = record.object.version;
+        newest = Some(version.0);
+        if !is_feed_edition_stale(service, &record)? {
+            let is_answered = review::is_reviewed(&service.review, uuid, version)?;
+            let stated = if is_answered { None } else { load_overrides(service, &record)?.stated_version };
+            current = Some([version, stated.unwrap_or(version)].map(|version| version.0));
+        }
     }
 
     // The same content keeps its number. But a withdrawn version is never released again, so content that an
     // operator has since allowed needs a new one.
     if let Some((version, assigned_digest)) = &last_assigned
-        && (Some(*version) > newest || (Some(*version) == newest && !is_outdated))
+        && (Some(*version) > newest || current.is_some_and(|current| current.contains(version)))
         && !service.suppressions.is_republication_allowed(uuid, ObjectVersion(*version))
         && *assigned_digest == digest
     {
@@ -298,18 +295,6 @@ fn assign_version_by_content(
         .open(&service.store)
         .set(uuid.hyphenated(), &[&version.to_be_bytes()[..], &digest].concat())?;
     Ok(ObjectVersion(version))
-}
-
-/// Whether the options ask for a marking that a stored version does not have.
-fn lacks_requested_marking(
-    service: &Publisher,
-    record: &ObjectRecord,
-    options: IntakeOptions,
-) -> Result<bool, StoreError> {
-    if options.matchable && !has_purpose(record, MATCHABLE_PURPOSE) {
-        return Ok(true);
-    }
-    options.destroy_by.map_or(Ok(false), |time| destroy_by::is_kept_beyond(service, record, time))
 }
 
 /// Whether a version is an edition of a feed that is old, or has used up a quarter of its retention period.

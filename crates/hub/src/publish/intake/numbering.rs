@@ -1,7 +1,9 @@
 //! The versions that this hub assigns to documents that have none.
 
+use cresset_policy::Overrides;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
 
 use crate::publish::Publisher;
 use crate::tables::Table;
@@ -26,11 +28,8 @@ pub(in crate::publish) fn load_assigned_version(
     }))
 }
 
-/// Forgets the content of the last assigned version, so that the same content gets the next one.
-pub(in crate::publish) fn forget_content_digest(
-    service: &Publisher,
-    uuid: &ObjectUuid,
-    last: ObjectVersion,
-) -> Result<(), StoreError> {
-    Table::AssignedVersions.open(&service.store).set_number(uuid.hyphenated(), last.0)
+/// What the publisher or the hub changed in the document of a local copy.
+pub(in crate::publish) fn load_overrides(service: &Publisher, copy: &ObjectRecord) -> Result<Overrides, StoreError> {
+    let record = service.store.logs.audit_part(&copy.object.log, copy.object.index)?;
+    Ok(record.and_then(|record| Overrides::of_record(&record.audit)).unwrap_or_default())
 }

@@ -85,13 +85,18 @@ pub(in crate::publish) fn adopt_stored_digest(
     };
     let Some(digest) = view.native_digest().filter(|digest| **digest != object.native_digest) else { return Ok(false) };
 
-    let is_same = are_units_equal(view.units(), &object.units)
-        || reparse_stored_units(service, &view, &object.media_type)
-            .is_some_and(|units| are_units_equal(&units, &object.units));
+    let is_same = has_units_of(service, object, &view);
     if is_same {
         object.native_digest = *digest;
     }
     Ok(is_same)
+}
+
+/// Whether an object has the content and markings of a stored copy, apart from formatting.
+pub(in crate::publish) fn has_units_of(service: &Publisher, object: &CtiObject, copy: &VerifiedView) -> bool {
+    are_units_equal(copy.units(), &object.units)
+        || reparse_stored_units(service, copy, &object.media_type)
+            .is_some_and(|units| are_units_equal(&units, &object.units))
 }
 
 /// The units that a stored copy would have if it were submitted now. `None` if it is too large, or that fails.

@@ -6,11 +6,12 @@ use cresset_interop::intake::{IntakeSummary, StatedLabel};
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_policy::plan::ReleaseOrigin;
 use cresset_policy::{Addressing, Engine, Lane, Recipient, ReleasePlan, plan_release_in};
-use cresset_protocol::ids::{HubId, RosterDigest};
+use cresset_protocol::ids::{HubId, ObjectVersion, RosterDigest};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::sector::Sectors;
 
+use super::repeat;
 use crate::membership::MembershipSnapshot;
 use crate::order::{PublishParameters, describe_misp_distribution};
 use crate::parallel;
@@ -19,7 +20,7 @@ use crate::publish::intake::{destroy_by, marking, related};
 use crate::publish::versions::followers::address_only_followers;
 use crate::publish::{Derivation, PlannedPublish, PublishError, Publisher, ReleaseObstacle, derived};
 use crate::review::quality::report::QualityFindings;
-use crate::review::unresolved_restriction_fingerprints;
+use crate::review::{Cause, unresolved_restriction_fingerprints};
 
 /// Parses a document and plans each object in it.
 pub fn parse_and_plan(
@@ -40,8 +41,49 @@ pub(in crate::publish) fn plan_document(
     native: &[u8],
     parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
-    let objects = parse_and_mark(service, engine, service.find_format(parameters.media_type.as_deref()), native)?;
-    plan_objects(service, snapshot, engine, native, objects, parameters)
+    let format = service.find_format(parameters.media_type.as_deref());
+    let objects = parse_and_mark(service, engine, format, native)?;
+    let stated = Vec::from_iter(objects.iter().map(|parsed| (parsed.object.version, parsed.object.native_digest)));
+    let mut plans = plan_objects(service, snapshot, engine, native, objects, parameters)?;
+
+    // A repeat first takes the version that the hub gave it last time, and then, if it changes that, the next one.
+    for _ in 0..2 {
+        let versions = Vec::from_iter(stated.iter().map(|(version, _)| *version));
+        let Some(renumbered) = repeat::renumber(service, format, &plans, &versions, parameters)? else { break };
+        drop(plans);
+
+        let document = format.amend(native.to_vec(), &renumbered.edits)?;
+        let mut objects = parse_and_mark(service, engine, format, &document)?;
+        for ((parsed, edit), (_, digest)) in objects.iter_mut().zip(&renumbered.edits).zip(&stated) {
+            // Some formats cannot carry the version. The digest stays that of the document that was submitted.
+            parsed.object.version = edit.timestamp.map_or(parsed.object.version, ObjectVersion);
+            parsed.object.native_digest = *digest;
+        }
+        plans = plan_objects(service, snapshot, engine, &document, objects, &renumbered.parameters)?;
+    }
+
+    add_causes_of_identity(service, &mut plans, parameters)?;
+    Ok(plans)
+}
+
+/// Lets an object wait that may replace a stored list, or that follows a withdrawal.
+fn add_causes_of_identity(
+    service: &Publisher,
+    plans: &mut [PlannedPublish],
+    parameters: &PublishParameters,
+) -> Result<(), PublishError> {
+    service.suppressions.record_pending_withdrawals_and_corrections()?;
+    for planned in plans {
+        let object = &planned.parsed.object;
+        let amended = parameters.amendments.get(&(object.uuid, object.version));
+        if amended.is_some_and(|amended| amended.resembles == Some(object.uuid)) {
+            planned.causes.push(Cause::SameList(object.uuid));
+        }
+        if service.suppressions.follows_withdrawal(object, amended.is_some_and(|amended| amended.has_derived_uuid))? {
+            planned.causes.push(Cause::Withdrawn);
+        }
+    }
+    Ok(())
 }
 
 /// Plans the parsed objects of the document `native`, checks their quality, and explains those that go to no hub.
@@ -253,7 +295,6 @@ impl<'a> Planner<'a> {
             is_kept: false,
             earlier_holders: Vec::new(),
             has_unknown_holders: false,
-            remaining_holders: BTreeSet::new(),
             superseded: None,
             has_unjournaled_openings: false,
             is_kept_here: false,

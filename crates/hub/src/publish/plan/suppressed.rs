@@ -47,8 +47,9 @@ pub(in crate::publish) fn flag_suppressed_unless_exempt(
         // The check may ask whether the version number comes from the source rather than this hub, and whether a
         // withdrawn version may return. Both read the store, so they are closures that run only when needed.
         let has_versions = service.catalog.formats.get(&object.media_type).map_or(true, |format| format.has_versions());
+        let version = planned.overrides.and_then(|overrides| overrides.stated_version).unwrap_or(object.version);
         let has_stated_version =
-            || Ok(has_versions && !numbering::was_version_assigned_locally(service, &object.uuid, object.version)?);
+            || Ok(has_versions && !numbering::was_version_assigned_locally(service, &object.uuid, version)?);
         let is_imported = planned.foreign.is_some();
         let may_return = |uuid: &ObjectUuid, version: ObjectVersion| {
             Ok(is_imported && (is_exempt(uuid, version)? || service.catalog.may_import_again(uuid, version)?))

@@ -1,7 +1,9 @@
 //! Carries out decisions: restricts, stores, and then releases or lets wait.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use cresset_interop::intake::Amendment;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
@@ -53,9 +55,17 @@ pub(in crate::publish) fn add_new_entries(
 
         let digest = &decision.planned.parsed.object.native_digest;
         let text: Option<&[u8]> = if is_single_object { Some(native.as_slice()) } else { texts.get(digest).copied() };
-        entries.push((entry.clone(), text.ok_or(StoreError::Inconsistent { what: "waiting document" })?));
+        let mut text = Cow::Borrowed(text.ok_or(StoreError::Inconsistent { what: "waiting document" })?);
+
+        // An answer corrects the document, so that must have the version which the hub has given it.
+        if entry.overrides.is_some_and(|overrides| overrides.stated_version.is_some()) {
+            let amendment = Amendment { timestamp: Some(entry.version.0), ..Amendment::default() };
+            text = Cow::Owned(format.amend(text.into_owned(), &[amendment])?);
+        }
+        entries.push((entry.clone(), text));
     }
 
+    let entries = Vec::from_iter(entries.iter().map(|(entry, text)| (entry.clone(), text.as_ref())));
     for (decision, number) in new.iter_mut().zip(service.review.add_waiting(&entries)?) {
         decision.number = Some(number);
     }

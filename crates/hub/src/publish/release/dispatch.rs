@@ -23,7 +23,7 @@
 //!    - that has erased or withdrawn content;
 //!    - that inherits an input from its earlier version which is withdrawn or marked more strictly;
 //!    - that belongs to another hub or came by transfer;
-//!    - whose version is withdrawn, outdated, or stored with other content or a later destroy-by time;
+//!    - whose version is withdrawn, outdated, or shared with other content;
 //!    - that fails a quality requirement, is too large, or finds the waiting room full;
 //!    - if the log accepts nothing;
 //!    - if it has recipients, and releases are stopped or the roster lists this hub as suspended, removed or left (one

@@ -130,16 +130,6 @@ fn collect_warnings(planned: &PlannedPublish) -> Vec<String> {
                 .to_owned(),
         );
     }
-
-    let holders = planned.plan.hubs.iter().filter(|hub| planned.remaining_holders.contains(&hub.hub));
-    let holders = Vec::from_iter(holders.map(|hub| hub.country.to_string()));
-    if !holders.is_empty() {
-        warnings.push(format!(
-            "these hubs still have this version, or parts of it, although it is no longer addressed to them: {}; \
-             to take it away, change the object and publish that newer version without them",
-            holders.join(", ")
-        ));
-    }
     warnings
 }
 

@@ -109,7 +109,7 @@ impl Publisher {
             label: overrides.label,
             distribution: overrides.distribution.map(|(_, to)| to),
             matchable: waiting.order.matchable,
-            destroy_by: None,
+            ..IntakeOptions::default()
         };
 
         let format = self.find_format(waiting.order.media_type.as_deref());

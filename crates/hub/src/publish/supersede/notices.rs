@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::{Format, ParsedObject};
 use cresset_policy::sharing::NOTICES;
 use cresset_policy::{Addressing, MarkingClass};
@@ -17,10 +16,8 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::own_log::PublishKey;
 
-use crate::catalog::has_purpose;
-use crate::catalog::ownership::{has_unknown_recipients, load_own_versions, load_release_table};
+use crate::catalog::ownership::{has_unknown_recipients, load_own_versions};
 use crate::order::PublishParameters;
-use crate::publish::plan::repeat;
 use crate::publish::versions::holders::{VersionHolders, group_by_newest_version};
 use crate::publish::{
     Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_already_marked_object,
@@ -57,14 +54,12 @@ pub(crate) fn record_outdated_holders(
         planned.plan.releases_nothing() && (supersession.stores_version || !supersession.notices.is_empty());
     planned.has_unknown_holders = supersession.has_unknown_holders;
     planned.earlier_holders = supersession.holders;
-    planned.remaining_holders = repeat::find_holders_exceeding_plan(service, planned)?;
     Ok(supersession.stores_version)
 }
 
 /// Works out how a version about to be published displaces the earlier ones. A hub that has an old version but may
 /// not get this one needs a "superseded" notice, an empty version that ends the old one. And this hub may have to
-/// store the version even if it goes to nobody. Fails if a stricter label on a stored version would pass for
-/// "nothing to release".
+/// store the version even if it goes to nobody.
 pub(in crate::publish) fn plan_supersession(
     service: &Publisher,
     planned: &PlannedPublish,
@@ -87,13 +82,8 @@ pub(in crate::publish) fn plan_supersession(
         ..SupersessionPlan::default()
     };
 
-    // A first version has nothing to displace. A repeated one can neither be held back by a stricter label nor be
-    // newly opened to other hubs' queries (private matching).
+    // A first version has nothing to displace.
     let Some(newest) = records.last() else { return Ok(supersession) };
-    if newest.object.version == planned.plan.version {
-        refuse_stricter_label(service, planned, &records)?;
-        refuse_making_stored_version_matchable(newest, parameters)?;
-    }
 
     // Tell the hubs that are left with an earlier version.
     if newest.object.version <= planned.plan.version {
@@ -109,20 +99,6 @@ fn needs_local_copy(planned: &PlannedPublish, newest: Option<&ObjectRecord>) -> 
         Some(copy) => copy.object.version < planned.plan.version,
         None => planned.store_unreleased,
     }
-}
-
-/// Fails if a stored version is to become matchable. The publish would succeed as a repeat, without that effect.
-fn refuse_making_stored_version_matchable(
-    stored: &ObjectRecord,
-    parameters: &PublishParameters,
-) -> Result<(), PublishError> {
-    if parameters.matchable && !has_purpose(stored, MATCHABLE_PURPOSE) {
-        return Err(PublishError::OtherContent {
-            uuid: stored.object.uuid.hyphenated(),
-            version: stored.object.version,
-        });
-    }
-    Ok(())
 }
 
 /// Makes sure that hubs which get nothing of a new version, say because it is now TLP:RED, stop serving the old
@@ -269,26 +245,6 @@ impl SupersessionPlan {
             self.holders.push(holders);
         }
     }
-}
-
-/// Rejects a stricter label on an already stored version. It cannot be applied, and must not look like "nothing to release".
-fn refuse_stricter_label(
-    service: &Publisher,
-    planned: &PlannedPublish,
-    records: &[ObjectRecord],
-) -> Result<(), PublishError> {
-    let stated = planned.obstacle.as_ref().and_then(|obstacle| obstacle.stated);
-    let (Some(stated), Some(record)) = (stated, records.last()) else { return Ok(()) };
-
-    let table = load_release_table(&service.catalog, record)?;
-    let stored = table.and_then(|table| Some(table.classes.get(table.container_class()? as usize)?.tlp));
-    if stored.is_some_and(|stored| stored < stated) {
-        return Err(PublishError::OtherContent {
-            uuid: record.object.uuid.hyphenated(),
-            version: record.object.version,
-        });
-    }
-    Ok(())
 }
 
 fn plan_supersession_notice(

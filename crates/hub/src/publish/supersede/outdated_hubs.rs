@@ -136,10 +136,7 @@ impl HubsBehind {
 }
 
 /// The classes that any of these releases gave to a hub.
-pub(in crate::publish) fn collect_classes_given_to_hub<'t>(
-    tables: &'t [ReleaseAudit],
-    hub: &HubId,
-) -> BTreeSet<&'t MarkingClass> {
+fn collect_classes_given_to_hub<'t>(tables: &'t [ReleaseAudit], hub: &HubId) -> BTreeSet<&'t MarkingClass> {
     let mut given = BTreeSet::new();
     for table in tables {
         if let Some(position) = table.recipients.iter().position(|recipient| recipient.hub == *hub) {
@@ -150,16 +147,12 @@ pub(in crate::publish) fn collect_classes_given_to_hub<'t>(
 }
 
 /// The classes that a release gave to the recipient at this position.
-pub(in crate::publish) fn released_classes(table: &ReleaseAudit, position: usize) -> BTreeSet<&MarkingClass> {
+fn released_classes(table: &ReleaseAudit, position: usize) -> BTreeSet<&MarkingClass> {
     table.released_classes(position).into_iter().filter_map(|class| table.classes.get(class as usize)).collect()
 }
 
 /// The classes that `engine` releases to a hub under the addressing and at the time of a release.
-pub(in crate::publish) fn find_permitted_classes<'t>(
-    engine: &Engine,
-    table: &'t ReleaseAudit,
-    hub: &HubPrincipal,
-) -> Vec<&'t MarkingClass> {
+fn find_permitted_classes<'t>(engine: &Engine, table: &'t ReleaseAudit, hub: &HubPrincipal) -> Vec<&'t MarkingClass> {
     let is_permitted = |class: &MarkingClass| engine.decide(&table.input_for(class.clone(), hub.clone())).is_permit();
 
     let container = table.container_class().and_then(|class| table.classes.get(class as usize));

@@ -33,7 +33,7 @@ async fn every_format_is_stored_without_an_addressee_and_only_once() {
     for (number, format) in from_files.enumerate() {
         let text = Document::sample(format, number).text;
         let plain = publish(&hub, format, &text, false).await.unwrap();
-        assert_eq!(is_matchable(&hub, &plain), (format == "stix").then_some(false), "{format}");
+        assert_eq!(is_matchable(&hub, &plain), Some(false), "{format}");
         let first = publish(&hub, format, &text, true).await.unwrap_or_else(|error| panic!("{format}: {error}"));
         assert!(first.release.is_some() && first.views.is_empty(), "{format}");
         assert_eq!(is_matchable(&hub, &first), Some(true), "{format}");
@@ -42,12 +42,12 @@ async fn every_format_is_stored_without_an_addressee_and_only_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stated_version_that_is_stored_without_the_purpose_is_refused() {
+async fn a_stated_version_that_is_stored_without_the_purpose_gets_the_next() {
     let hub = TestHub::start(|_| ()).await;
     let event = Document::sample("misp", 1);
     event.publish(&hub).await.unwrap();
-    let error = publish(&hub, "misp", &event.text, true).await.unwrap_err();
-    assert!(error.message.contains("different content or markings"), "{error}");
+    let next = publish(&hub, "misp", &event.text, true).await.unwrap();
+    assert_eq!(is_matchable(&hub, &next), Some(true));
 }
 
 #[tokio::test(flavor = "multi_thread")]

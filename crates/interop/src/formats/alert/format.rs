@@ -76,7 +76,7 @@ impl Format for AlertFormat {
             let hint = "`cresset alert early-warning` prepares one";
             return Err(IntakeError::new("early warnings are not published from files", hint));
         }
-        Ok(NormalisedDocument { document: text, lacks_timestamp: false })
+        Ok(NormalisedDocument { document: text, ..Default::default() })
     }
 
     fn parse_all(&self, native: &[u8]) -> Result<Vec<ParsedObject>, ParseError> {

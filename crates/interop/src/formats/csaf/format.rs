@@ -77,7 +77,7 @@ impl Format for CsafFormat {
         if count == 0 {
             return Err(IntakeError::new("the file is empty", "export the advisory again"));
         }
-        Ok(NormalisedDocument { document: text, lacks_timestamp: false })
+        Ok(NormalisedDocument { document: text, ..Default::default() })
     }
 
     fn amend(&self, document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
@@ -85,11 +85,6 @@ impl Format for CsafFormat {
         let mut amended = Vec::with_capacity(document.len());
         for (advisory, amendment) in parse_advisories(&document).map_err(unreadable)?.iter().zip(amendments) {
             let head = Advisory::read(advisory).map_err(unreadable)?;
-            if amendment.timestamp.is_some_and(|version| version != head.version.0) {
-                let cause = "this revision of the advisory is already published with another label";
-                return Err(IntakeError::new(cause, "add a revision to its history, and publish that"));
-            }
-
             match amendment.label {
                 Some(tlp) => amended.extend(add_tlp_label(advisory, head.standard, tlp)?),
                 None => amended.extend(advisory.raw.as_bytes()),

@@ -103,11 +103,16 @@ impl Format for FileFormat {
     }
 
     fn normalise(&self, text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
-        let mut normalised = NormalisedDocument { document: Vec::new(), lacks_timestamp: false };
+        let mut normalised = NormalisedDocument::default();
         for document in WrappedFile::parse_lines(self.0, &text) {
             let (mut document, _) = document?;
             let identity = compute_identity_digest(&document)?;
-            document.uuid.get_or_insert_with(|| derive_uuid(&[hub.secret, &identity]).hyphenated());
+            if document.uuid.is_none() {
+                let uuid = derive_uuid(&[hub.secret, &identity]);
+                document.uuid = Some(uuid.hyphenated());
+                normalised.derived_uuids.push(uuid);
+            }
+
             normalised.lacks_timestamp |= document.version.is_none();
             document.append_json_line(&mut normalised.document);
         }
@@ -133,6 +138,7 @@ impl Format for FileFormat {
             let (mut document, _) = document?;
             document.tlp = amendment.label.map(|tlp| tlp.label().to_owned()).or(document.tlp);
             document.version = amendment.timestamp.or(document.version);
+            document.uuid = amendment.uuid.map(|uuid| uuid.hyphenated()).or(document.uuid);
             document.append_json_line(&mut amended);
         }
         Ok(amended)

@@ -15,12 +15,14 @@ pub use encoding::{decode, into_text};
 pub(crate) use encoding::{is_gzip, is_tar};
 
 /// A document that is ready for parsing. It may hold several objects.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NormalisedDocument {
     /// Its bytes.
     pub document: Vec<u8>,
     /// Whether an object has no version until it is [amended](crate::Format::amend).
     pub lacks_timestamp: bool,
+    /// The UUIDs that were derived from content, and that an [`Amendment`] may replace.
+    pub derived_uuids: Vec<ObjectUuid>,
 }
 
 /// The hub's data that a format needs to normalise a document.
@@ -134,4 +136,6 @@ pub struct Amendment {
     pub distribution: Option<u8>,
     /// The version to set.
     pub timestamp: Option<u64>,
+    /// The UUID to set in place of a [derived one](NormalisedDocument::derived_uuids).
+    pub uuid: Option<ObjectUuid>,
 }

@@ -71,7 +71,7 @@ impl Format for IntelMqFormat {
     fn normalise(&self, text: Vec<u8>, hub: &IntakeContext<'_>) -> Result<NormalisedDocument, IntakeError> {
         if !starts_with_batch(&text) {
             let document = group_into_batches(&text, hub.secret)?.into();
-            return Ok(NormalisedDocument { document, lacks_timestamp: true });
+            return Ok(NormalisedDocument { document, lacks_timestamp: true, ..Default::default() });
         }
 
         let mut lacks_timestamp = false;
@@ -81,7 +81,7 @@ impl Format for IntelMqFormat {
                 .members()
                 .try_for_each(|event| check_event(&event).map_err(|cause| invalid_batch_error(&text, &event, cause)))
         })?;
-        Ok(NormalisedDocument { document: text, lacks_timestamp })
+        Ok(NormalisedDocument { document: text, lacks_timestamp, ..Default::default() })
     }
 
     fn summarise(&self, document: &[u8]) -> Result<Vec<IntakeSummary>, IntakeError> {

@@ -23,7 +23,7 @@ const HINT: &str = "correct it at the source, and export a STIX 2.0 or 2.1 bundl
 pub(super) const NO_SECRET: &[u8; 32] = &[0; 32];
 
 pub(super) fn normalise(file: &[u8], secret: &[u8; 32]) -> Result<NormalisedDocument, IntakeError> {
-    let mut normalised = NormalisedDocument { document: Vec::with_capacity(file.len() + 128), lacks_timestamp: false };
+    let mut normalised = NormalisedDocument { document: Vec::with_capacity(file.len() + 128), ..Default::default() };
     let mut lines = LineCounter::new(file);
     for_each_document(file, |document| {
         // A submitted header is untrusted, so keep only the parts that restrict.

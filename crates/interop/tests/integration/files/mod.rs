@@ -69,8 +69,12 @@ fn parse(file: &[u8], format: Option<&str>, label: Option<Tlp>) -> Result<Parsed
 fn amended(format: &dyn Format, document: Vec<u8>, label: Option<Tlp>) -> Result<Vec<u8>, IntakeError> {
     let document = format.normalise(document, &IntakeContext { secret: &[0; 32], groups: &[] })?.document;
     let takes = format.summarise(&document)?.remove(0);
-    let amendment =
-        Amendment { label: label.filter(|label| takes.takes_label(*label)), timestamp: Some(1), distribution: None };
+    let amendment = Amendment {
+        uuid: None,
+        label: label.filter(|label| takes.takes_label(*label)),
+        timestamp: Some(1),
+        distribution: None,
+    };
     format.amend(document, &[amendment])
 }
 

@@ -280,7 +280,7 @@ fn a_label_goes_to_the_objects_that_have_none_and_are_not_said_to_be_stricter() 
     let native = normalised(document.to_string().as_bytes()).unwrap().document;
     assert_eq!(StixFormat.summarise(&native).unwrap()[0].label, StatedLabel::Absent);
     let labelled = |label| {
-        let amendment = Amendment { label: Some(label), timestamp: Some(5), distribution: None };
+        let amendment = Amendment { uuid: None, label: Some(label), timestamp: Some(5), distribution: None };
         let object = StixFormat.parse(&StixFormat.amend(native.clone(), &[amendment]).unwrap()).unwrap();
         assert_eq!((object.version.0, object.marking.tlp), (5, label));
         [1, 2, 3, 5].map(|number| marking_of(&object, "tool", number).tlp)

@@ -39,7 +39,7 @@ fn granular(tlp: Tlp, selector: &str) -> Value {
 /// A bundle after the intake, with the publisher's label.
 fn taken_in(objects: &[Value], label: Option<Tlp>) -> Vec<u8> {
     let native = normalised(bundle(objects).to_string().as_bytes()).unwrap().document;
-    StixFormat.amend(native, &[Amendment { label, timestamp: Some(10), distribution: None }]).unwrap()
+    StixFormat.amend(native, &[Amendment { uuid: None, label, timestamp: Some(10), distribution: None }]).unwrap()
 }
 
 /// Whether this is the main unit of a STIX object.

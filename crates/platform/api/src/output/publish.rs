@@ -2,6 +2,7 @@
 //!
 //! Hubs and units with identical results are grouped, and each rule is explained once.
 
+mod summary;
 #[cfg(test)]
 mod tests;
 
@@ -10,7 +11,7 @@ use std::path::Path;
 
 use cresset_hub::publish::queued;
 use cresset_hub::publish::response::{
-    AffectedObject, DeliveryMethod, HoldResponse, HubRelease, LeafPosition, LeafState, PublishResponse,
+    AffectedObject, DeliveryMethod, HoldResponse, HubRelease, LeafPosition, LeafState, Outcome, PublishResponse,
     PublishedObject, UnitLabel,
 };
 use cresset_hub::review::quality::report::QualityFindings;
@@ -22,6 +23,11 @@ use super::table::{Table, format_position_ranges};
 use super::{Output, format_byte_size, pluralise_count};
 use crate::command_error::CommandError;
 use crate::exit_code::ExitCode;
+
+pub use summary::format_totals;
+
+/// More objects are summarised, unless `-v` is given.
+const DETAILED_OBJECTS_MAX: usize = 5;
 
 /// The outcome for one file of a command.
 #[derive(Default, Serialize)]
@@ -46,10 +52,15 @@ impl FileOutcome {
     }
 
     pub fn from_error(error: &CommandError) -> Self {
-        let CommandError::Input { path, cause, hint } = error else {
-            return Self { error: Some(error.to_string()), ..Self::default() };
+        let (path, cause, hint) = match error {
+            CommandError::Input { path, cause, hint } => (path, cause.clone(), hint.clone()),
+            CommandError::File { path, source } => {
+                (path, source.to_string(), Some("check its name and permissions".into()))
+            }
+            CommandError::TooLong { path, .. } => (path, error.to_string(), Some("publish it in parts".into())),
+            _ => return Self { error: Some(error.to_string()), ..Self::default() },
         };
-        Self { path: path.display().to_string(), error: Some(cause.clone()), hint: hint.clone(), ..Self::default() }
+        Self { path: path.display().to_string(), error: Some(cause), hint, ..Self::default() }
     }
 }
 
@@ -76,12 +87,16 @@ impl PublishText {
         self.format_response_with_files(answer, &[])
     }
 
-    /// Renders a publish response, followed by a line per file with failed files last.
+    /// Renders a publish response, followed by a line per file with failed files last. Of many objects it shows only what
+    /// needs attention.
     pub fn format_response_with_files(&self, answer: &PublishResponse, files: &[FileOutcome]) -> String {
-        let mut out = Vec::from_iter(answer.objects.iter().map(|object| self.format_object(object))).join("\n");
+        let is_summary = !self.verbose && answer.objects.len() > DETAILED_OBJECTS_MAX;
+        let is_shown = |object: &&PublishedObject| !is_summary || object.refused.is_some();
+        let shown = answer.objects.iter().filter(is_shown);
+        let mut out = Vec::from_iter(shown.map(|object| self.format_object(object))).join("\n");
         out.push_str(if files.is_empty() || out.is_empty() { "" } else { "\n" });
 
-        for file in files.iter().filter(|file| file.error.is_none()) {
+        for file in files.iter().filter(|file| !is_summary && file.error.is_none()) {
             let path = escape_untrusted(&file.path);
             let format = file.format.unwrap_or_default();
             out.push_str(&format!("{path}: read as {format}, {}\n", file.objects.join(", ")));
@@ -92,9 +107,18 @@ impl PublishText {
             out.extend(file.hint.iter().map(|hint| format!("  hint: {}\n", escape_untrusted(hint))));
         }
 
-        out.push_str(&format_totals(&answer.objects, if files.is_empty() { "events" } else { "objects" }));
+        let failed_files = files.iter().filter(|file| file.error.is_some()).count();
+        if answer.objects.len() + failed_files > 1 {
+            out.push_str(if out.is_empty() { "" } else { "\n" });
+            out.push_str(&format!("{}\n", summary::format_totals(&answer.objects, failed_files)));
+        }
+        if is_summary {
+            out.push_str(&summary::format_reasons(&answer.objects));
+        }
+
         out.push_str(&format_confirmation_notice(&answer.objects));
-        out + &answer.hold.as_ref().map(format_hold_notice).unwrap_or_default()
+        out.extend(answer.hold.as_ref().map(format_hold_notice));
+        out + &summary::format_next_steps(&answer.objects)
     }
 
     /// Renders one object: its result and title, its UUID, and then the details.
@@ -147,13 +171,18 @@ fn describe_outcome(object: &PublishedObject) -> &'static str {
         return "NOT PUBLISHED";
     }
 
-    match (&object.release, object.views.is_empty()) {
-        (Some(_), true) if object.not_released.is_some() => "Stored at this hub only",
-        (Some(_), _) if is_unsigned(object) => "Accepted, and released when this hub has signed its log",
-        (Some(_), false) => "Released",
-        (Some(_), true) => "Released before",
-        (None, _) if object.not_released.is_some() => "Not released",
-        (None, _) => "Planned, not released",
+    let is_planned = object.release.is_none() && object.waiting.is_none();
+    match object.outcome {
+        _ if is_unsigned(object) && object.not_released.is_none() => {
+            "Accepted, and released when this hub has signed its log"
+        }
+        Outcome::Unchanged => "Unchanged",
+        Outcome::Waiting if is_planned => "Would wait",
+        Outcome::Waiting => "Waiting",
+        Outcome::Kept if is_planned => "Would be kept at this hub",
+        Outcome::Kept => "Kept at this hub",
+        _ if is_planned => "Planned, not released",
+        _ => "Released",
     }
 }
 
@@ -171,10 +200,8 @@ fn format_required_reviews_and_approvals(object: &PublishedObject) -> String {
         unclear.add_row([&format_position_ranges(&positions), &open.words]);
     }
     object.second_person.iter().for_each(|rule| rules.add_row([&rule.rule, &rule.words]));
-    unclear.render_section("These parts are held until they are reviewed (`cresset review list`)")
-        + &rules.render_section(
-            "A second person has to approve this (`--plan-out PLAN`, `cresset review plan approve PLAN FILE`)",
-        )
+    unclear.render_section("These parts are held until they are reviewed (`cresset inbox`)")
+        + &rules.render_section("A second person has to approve this")
 }
 
 fn format_detected_file_layout(layout: &ListLayout) -> String {
@@ -190,18 +217,6 @@ fn format_detected_file_layout(layout: &ListLayout) -> String {
     section("Columns (correct one with --column NAME=MEANING)", layout.column_rows())
         + &section("Lines", layout.line_rows())
         + &undated
-}
-
-/// The summary line, if there are several objects.
-fn format_totals(objects: &[PublishedObject], noun: &str) -> String {
-    if objects.len() < 2 {
-        return String::new();
-    }
-    let refused = objects.iter().filter(|object| object.refused.is_some()).count();
-    let at_home = objects.iter().filter(|object| object.refused.is_none() && object.not_released.is_some()).count();
-    let all = objects.len();
-    let shared = objects.len() - refused - at_home;
-    format!("\n{all} {noun}: {shared} for other hubs, {at_home} for none, {refused} refused\n")
 }
 
 fn format_warnings(object: &PublishedObject) -> String {
@@ -225,6 +240,17 @@ fn format_release_remarks(object: &PublishedObject) -> String {
         if feed.counts.held > 0 || feed.counts.ignored > 0 {
             lines.push(format!("Rows: {}.", feed.counts));
         }
+    }
+
+    let has_cause = |name: &str| object.causes.iter().any(|cause| cause == name);
+    if has_cause("same-list") {
+        lines.push(format!(
+            "It resembles a stored list. Publish it again with `--replaces {}` if it is the next version, or with `--new`.",
+            object.uuid
+        ));
+    }
+    if has_cause("withdrawn") {
+        lines.push("It follows an object that a person has withdrawn, so it needs an approval.".to_owned());
     }
 
     if let Some(unreleased) = &object.not_released {
@@ -292,22 +318,22 @@ pub fn format_leaf_position(position: &LeafPosition) -> String {
     }
 }
 
-/// The exit code of a publish. In order of precedence: an object was rejected, nothing was released, something is unsigned or on
-/// hold.
+/// The exit code of a publish. In order of precedence: an object is refused, waits or is unsigned, or all are kept.
 pub fn exit_code(answer: &PublishResponse) -> ExitCode {
     if answer.objects.iter().any(|object| object.refused.is_some()) {
         return ExitCode::Failure;
     }
-    let is_unchanged = answer.objects.iter().any(|object| object.feed.as_ref().is_some_and(|feed| feed.unchanged));
-    if !is_unchanged && answer.objects.iter().all(|object| object.hubs.iter().all(|hub| hub.released.is_empty())) {
-        return ExitCode::NothingReleased;
-    }
-    choose_pending_or_ok_code(answer)
-}
 
-/// The exit code that says whether any part of a publish is still delayed or unsigned.
-pub fn choose_pending_or_ok_code(answer: &PublishResponse) -> ExitCode {
-    if answer.hold.is_some() || answer.objects.iter().any(is_unsigned) { ExitCode::Pending } else { ExitCode::Ok }
+    let is_kept = answer.objects.iter().all(|object| object.hubs.iter().all(|hub| hub.released.is_empty()));
+    if answer.objects.iter().any(|object| object.outcome == Outcome::Waiting) {
+        ExitCode::Pending
+    } else if is_kept {
+        ExitCode::NothingReleased
+    } else if answer.objects.iter().any(is_unsigned) {
+        ExitCode::Pending
+    } else {
+        ExitCode::Ok
+    }
 }
 
 /// The notice for a publish that is on hold.

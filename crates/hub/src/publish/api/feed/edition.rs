@@ -15,17 +15,18 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::columns;
 use super::comparison::{Comparison, Doubt, LastEdition, save_edition_file_flags};
-use super::repeat::{answer_or_redeliver_repeated_edition, force_new_version_if_stricter};
 use super::sender::FeedPublisher;
+use crate::catalog::ownership::load_own_versions;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
 use crate::parallel;
 use crate::publish::api::submit::{PreparedPublish, PublishMode, ReleaseRequest, parse_intake_options};
 use crate::publish::intake::normalise::{self, ScreenedEdition};
+use crate::publish::plan::repeat::narrows_terms;
 use crate::publish::plan::suppressed::schedule_outdated_withdrawal;
 use crate::publish::release::dispatch::{DocumentPlans, ask_without_storing, hold_or_commit};
 use crate::publish::request::{Lane, PublishQuery};
-use crate::publish::response::{FeedChange, PublishResponse};
+use crate::publish::response::{FeedChange, Outcome, PublishResponse};
 use crate::publish::{OwnershipClaim, PlannedPublish, Publisher, parse_and_plan};
 use crate::review::RememberedAnswers;
 use crate::tables::Table;
@@ -73,8 +74,6 @@ struct Submission {
     query: PublishQuery,
     edition: Edition,
     last: LastEdition,
-    /// Whether the request leaves out recipients of the last edition, or ends before it.
-    has_stricter_options: bool,
     /// The row with the feed's assigned version before this request, which a refusal puts back.
     numbering: Option<Vec<u8>>,
     warnings: Vec<String>,
@@ -104,11 +103,8 @@ impl Submission {
         }
         warnings.extend(warn_of_withdrawn_rows(service, sender, &withdrawn)?);
 
-        // Stricter options need a new version. A saved plan got its version when it was made.
         let numbering = Table::AssignedVersions.open(&service.store).get(edition.uuid.hyphenated())?;
-        let has_stricter_options = query.plan_bytes.is_none()
-            && force_new_version_if_stricter(service, edition.uuid, &service.resolve_parameters(&query)?)?;
-        Ok(Self { sender, query, edition, last, has_stricter_options, numbering, warnings })
+        Ok(Self { sender, query, edition, last, numbering, warnings })
     }
 
     /// Answers the request, and tells the publisher what has changed.
@@ -121,7 +117,7 @@ impl Submission {
                 (dry_run.describe(service, plans, self.sender.user(), &self.query)?, change)
             }
             PreparedPublish::Release(request) => {
-                let (response, change) = self.release_unless_repeated(service, request)?;
+                let (response, change) = self.release(service, request)?;
                 self.remember(service, &response)?;
                 (response, change)
             }
@@ -137,8 +133,7 @@ impl Submission {
         Ok(response)
     }
 
-    /// Publishes the edition, unless the same one is already published or waiting to be.
-    fn release_unless_repeated(
+    fn release(
         &mut self,
         service: &Publisher,
         mut request: ReleaseRequest,
@@ -151,27 +146,11 @@ impl Submission {
             service.claim_object(&claim)?;
         }
 
-        if let PublishMode::Order(parameters) = &mut request.mode {
-            // Reuse the last edition's expiry time while it is close enough.
-            if let Some(inherited) = find_reusable_destroy_by(service, self.last.record.as_ref(), parameters) {
-                parameters.destroy_by = Some(parameters.destroy_by.unwrap_or(inherited).min(inherited));
-            }
-
-            let numbered = parameters.amendments.keys().next().copied();
-            let numbered = numbered.ok_or_else(|| ServiceError::internal("the edition has no version"))?;
-            let last = self.last.record.as_ref();
-            if let Some(response) =
-                answer_or_redeliver_repeated_edition(service, self.sender, numbered, last, parameters, request.hold_s)?
-            {
-                let change = match response.hold {
-                    Some(_) => {
-                        let (draft, last_view) = self.plan_and_open_last(service, &request)?;
-                        self.compare(service, &draft.plans, last_view)?.count_changes()
-                    }
-                    None => self.last.count_unchanged(service, &self.edition)?,
-                };
-                return Ok((response, FeedChange { unchanged: true, ..change }));
-            }
+        // Reuse the last edition's expiry time while it is close enough.
+        if let PublishMode::Order(parameters) = &mut request.mode
+            && let Some(inherited) = find_reusable_destroy_by(service, self.last.record.as_ref(), parameters)
+        {
+            parameters.destroy_by = Some(parameters.destroy_by.unwrap_or(inherited).min(inherited));
         }
 
         service.check_may_publish()?;
@@ -186,7 +165,13 @@ impl Submission {
         }
         let change = self.judge(service, &draft.plans, last_view)?;
         draft.plans.iter_mut().for_each(|planned| planned.is_edition = true);
-        Ok((hold_or_commit(service, &request, draft)?, change))
+        let waited = service.review.find_unsent(&self.edition.uuid)?.map(|(number, _)| number.0);
+        let response = hold_or_commit(service, &request, draft)?;
+
+        let mut objects = response.objects.iter();
+        let unchanged = objects
+            .all(|object| object.outcome == Outcome::Unchanged || (waited.is_some() && object.waiting == waited));
+        Ok((response, FeedChange { unchanged, ..change }))
     }
 
     /// Whether the edition waits only for new text, and restricts nothing that other hubs have. Fails if it looks broken.
@@ -208,7 +193,7 @@ impl Submission {
         // The hold covers the labels of all rows, so compare the edition without it.
         let plans = parse_and_plan(service, &without_hold_for_text(&request.native.bytes()), parameters)?;
         let comparison = self.compare(service, &plans, self.last.open(service)?)?;
-        if comparison.is_stricter(self.has_stricter_options) || comparison.holds_any_released_value() {
+        if comparison.is_stricter(self.has_narrower_terms(service, &plans)?) || comparison.holds_any_released_value() {
             return Ok(false);
         }
 
@@ -241,6 +226,13 @@ impl Submission {
         Comparison::new(service, &self.last, last_view, &self.edition, planned)
     }
 
+    /// Whether the plan leaves out a recipient of the last edition, or ends before it.
+    fn has_narrower_terms(&self, service: &Publisher, plans: &[PlannedPublish]) -> Result<bool, ServiceError> {
+        let (Some(last), Some(planned)) = (&self.last.record, plans.first()) else { return Ok(false) };
+        let copies = load_own_versions(&service.catalog, &self.edition.uuid)?;
+        Ok(narrows_terms(service, planned, &copies, last.object.version)?)
+    }
+
     /// Counts what the plan changes. Fails if the edition looks broken, and nobody has confirmed it.
     fn judge(
         &mut self,
@@ -251,8 +243,10 @@ impl Submission {
         let comparison = self.compare(service, plans, last_view)?;
         let change = comparison.count_changes();
 
-        // A saved plan passed this check when it was saved.
-        if self.query.confirm_edition || self.query.plan_bytes.is_some() {
+        // A saved plan passed this check when it was saved, and a repeat when it was first sent.
+        let last = self.last.record.as_ref().map(|last| last.object.version);
+        let is_repeat = plans.iter().all(|planned| Some(planned.plan.version) == last);
+        if is_repeat || self.query.confirm_edition || self.query.plan_bytes.is_some() {
             return Ok(change);
         }
         let label = parse_intake_options(self.query.label.as_deref(), None)?.label;
@@ -260,7 +254,7 @@ impl Submission {
         let Some(doubt) = comparison.find_doubt(&change, label, max_drop) else { return Ok(change) };
 
         // Lost values return with the next edition, but what was shared too widely does not.
-        let is_stricter = comparison.is_stricter(self.has_stricter_options);
+        let is_stricter = comparison.is_stricter(self.has_narrower_terms(service, plans)?);
         let reason = match doubt {
             Doubt::LosesValues(reason) if is_stricter => {
                 self.warnings.push(format!("this edition restricts the last one, so it replaces it although {reason}"));

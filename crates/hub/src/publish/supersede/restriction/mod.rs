@@ -32,6 +32,7 @@ use crate::publish::class_index::ClassIndex;
 use crate::publish::derived::find_missing_restriction;
 use crate::publish::versions::narrowing::{group_released_classes_by_hub, hash_unit_identity};
 use crate::publish::{PlannedPublish, Publisher};
+use crate::review::Cause;
 
 pub(crate) use leaves::{build_supersession_leaves, find_views_to_supersede, retry_journaling};
 pub(in crate::publish) use leaves::{build_supersession_leaves_for_plan, journal_supersession};
@@ -88,7 +89,10 @@ fn find_superseded_views(service: &Publisher, planned: &PlannedPublish) -> Resul
         successor.accumulate_effect_on_copy(copy, &mut effect)?;
     }
 
-    if !effect.is_restriction() {
+    // Until a person confirms that it replaces a list, only a restriction that it states is applied to that list.
+    let is_unconfirmed = planned.causes.iter().any(|cause| matches!(cause, Cause::SameList(_)));
+    let is_label_stated = !object.marking.tlp_is_default && object.marking.held.is_none();
+    if !effect.is_restriction() || (is_unconfirmed && !(effect.is_stricter && is_label_stated)) {
         return Ok(None);
     }
 

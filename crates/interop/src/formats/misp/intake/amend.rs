@@ -104,6 +104,10 @@ fn amend_event(event: &Value<'_>, amendment: &Amendment, splice: &mut EditCollec
             && let Some(timestamp) = amendment.timestamp
         {
             splice.replace(value.raw, &format!("\"{timestamp}\""));
+        } else if key == "uuid"
+            && let Some(uuid) = amendment.uuid
+        {
+            splice.replace(value.raw, &format!("\"{}\"", uuid.hyphenated()));
         } else if key == "Tag"
             && let Some(tag) = &tag
         {

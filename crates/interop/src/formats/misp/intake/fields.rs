@@ -55,12 +55,13 @@ impl<'n, 'a> Normaliser<'n, 'a> {
         Self { splice, scope, identities: secret.map(|secret| UuidDeriver { secret, seen: BTreeMap::new() }) }
     }
 
-    pub(super) fn normalise_event(&mut self, event: &Value<'_>) {
+    pub(super) fn normalise_event(&mut self, event: &Value<'_>) -> Option<ObjectUuid> {
         let new_uuid = match &self.identities {
             Some(deriver) if is_blank(event.get("uuid")) => Some(deriver.derive_for_event(event)),
             _ => None,
         };
         self.normalise_element(event, new_uuid, None);
+        new_uuid
     }
 
     fn normalise_member(&mut self, parent: &ObjectUuid, list: &str, element: &Value<'_>) {

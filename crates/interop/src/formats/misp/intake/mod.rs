@@ -47,12 +47,13 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
     let mut splice = EditCollector::new(&text);
     let mut count = 0usize;
     let mut lacks_timestamp = false;
+    let mut derived_uuids = Vec::new();
 
     for_each_event(&text, &mut |document| {
         splice.replace_text_before_token(document.raw, if count == 0 { "" } else { "," });
         let event = strip_event_wrapper(document);
         lacks_timestamp |= scalars::is_blank(event.get("timestamp"));
-        Normaliser::new(&mut splice, NormaliseScope::Whole, secret).normalise_event(event);
+        derived_uuids.extend(Normaliser::new(&mut splice, NormaliseScope::Whole, secret).normalise_event(event));
         splice.advance_past_token(document.raw);
         count += 1;
         Ok(())
@@ -64,7 +65,7 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
         text.insert(0, b'[');
         text.push(b']');
     }
-    Ok(NormalisedDocument { document: text, lacks_timestamp })
+    Ok(NormalisedDocument { document: text, lacks_timestamp, derived_uuids })
 }
 
 /// Normalises a partial update of an event. Omitted and `null` fields are not filled in, because the event may have them.

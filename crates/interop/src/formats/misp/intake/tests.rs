@@ -178,7 +178,7 @@ fn long_lists_are_normalised_to_their_end() {
 }
 
 fn amended(fields: Value) -> Value {
-    let amendment = Amendment { label: Some(Tlp::Green), distribution: Some(3), timestamp: None };
+    let amendment = Amendment { uuid: None, label: Some(Tlp::Green), distribution: Some(3), timestamp: None };
     let document = amend(take(event(fields).to_string()).unwrap(), &[amendment]).unwrap();
     serde_json::from_slice::<Value>(&document).unwrap()["Event"].take()
 }

@@ -70,6 +70,9 @@ fn answer() -> PublishResponse {
         affected: Vec::new(),
         inputs: None,
         feed: None,
+        outcome: Outcome::Shared,
+        causes: Vec::new(),
+        waiting: None,
     };
     PublishResponse { objects: vec![object], plan: None, hold: None }
 }
@@ -156,4 +159,25 @@ fn each_list_and_each_lack_has_a_line() {
     assert!(text.contains("#3  attribute ip-dst  Public resolvers: 8.8.8.8/32"), "{text}");
     assert!(text.contains("a title  set `info` (#1-2)"), "{text}");
     assert!(super::format_findings(&QualityFindings::default()).is_empty());
+}
+
+#[test]
+fn many_objects_are_counted_by_outcome_and_cause() {
+    let mut answer = answer();
+    let shared = answer.objects[0].clone();
+    let causes = vec!["second-person:energy".to_owned()];
+    let waiting = PublishedObject { outcome: Outcome::Waiting, causes, waiting: Some(7), ..shared.clone() };
+    let kept = PublishedObject { outcome: Outcome::Kept, hubs: Vec::new(), ..shared.clone() };
+    answer.objects = [vec![shared; 94], vec![waiting; 24], vec![kept; 189]].concat();
+
+    let text = format_publish_response(&answer);
+    assert!(text.starts_with("307 stored: 94 shared, 24 waiting, 189 kept, 0 refused\n"), "{text}");
+    assert!(
+        text.contains("24 waiting") && text.contains("Next: `cresset inbox`") && text.lines().count() < 10,
+        "{text}"
+    );
+    assert_eq!(exit_code(&answer), ExitCode::Pending);
+
+    answer.objects.drain(..118);
+    assert_eq!(exit_code(&answer), ExitCode::NothingReleased);
 }
