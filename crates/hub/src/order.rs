@@ -6,14 +6,13 @@ use std::ops::Not;
 use cresset_interop::Warning;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_policy::release::ReleaseAudit;
-use cresset_policy::{Addressing, Lane, Overrides};
+pub use cresset_policy::sharing::OPERATORS;
+use cresset_policy::{Addressing, Ceiling, Lane, Overrides};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_provenance::objects::ObjectRecord;
 use minicbor::{Decode, Encode};
 
 use crate::inputs::DerivationInputs;
-
-/// The source of what people publish with the command or the console.
-pub const OPERATORS: &str = "operators";
 
 /// The options of a publish, resolved against the roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -41,9 +40,25 @@ pub struct PublishParameters {
     #[cbor(n(6), skip_if = "Not::not")]
     pub matchable: bool,
     /// Who supplies the objects, as `sharing.toml` names it: `operators`, `account:ORGANISATION`, or a connector's section
-    /// and name, such as `feed:open`. If absent, a new version keeps the source of the earlier one.
+    /// and name, such as `feed:open`. Absent in the hub's own follow-ups, which go to exactly `addressing` and keep their
+    /// object's [`Terms`].
     #[n(7)]
     pub source: Option<String>,
+    /// `--to all`: the recipients and `--only` of the earlier version are not inherited.
+    #[cbor(n(8), skip_if = "Not::not")]
+    pub lifts_recipients: bool,
+    /// `--destroy-by none`: nor are its destroy-by time and retention period.
+    #[cbor(n(9), skip_if = "Not::not")]
+    pub lifts_destroy_by: bool,
+    /// `--to constituents`: the objects are not kept, even if no hub gets them.
+    #[cbor(n(10), skip_if = "Not::not")]
+    pub serves_constituents: bool,
+    /// Whether objects that no hub gets are served under policy, unless a `[[share]]` is about their source.
+    #[cbor(n(11), skip_if = "Not::not")]
+    pub keeps_readers: bool,
+    /// The object whose terms are inherited, if its successor has another UUID.
+    #[n(12)]
+    pub predecessor: Option<ObjectUuid>,
     /// For a follow-up: the only hubs that may get it. Its addressing is complete, and no standing rule adds to it.
     #[n(15)]
     pub followers: Option<BTreeSet<HubId>>,
@@ -64,6 +79,11 @@ impl PublishParameters {
         };
         let amendments = Self::extract_amendments(table, overrides).collect();
         Self { addressing, urgent: situation.lane == Lane::Urgent, amendments, ..Self::default() }
+    }
+
+    /// Whether they name any recipient, or `--only`. Otherwise recipients are inherited, or follow from `[[share]]`.
+    pub fn states_recipients(&self) -> bool {
+        is_addressed(&self.addressing) || self.serves_constituents
     }
 
     /// The same options without any recipient, so that the object stays at this hub.
@@ -95,6 +115,83 @@ impl PublishParameters {
         let amended = Some(amended).filter(|amended| *amended != EventAmendment::default());
         amended.map(|amended| ((table.object, table.version), amended)).into_iter()
     }
+}
+
+/// What a local version passes on to the next, and who may read it. It is stored with the version.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Terms {
+    /// See [`PublishParameters::source`]. Earlier releases did not record it.
+    #[n(0)]
+    pub source: Option<String>,
+    /// The stated recipients. Their ceiling is the strictest label that they got.
+    #[n(1)]
+    pub addressing: Addressing,
+    #[n(2)]
+    pub serves_constituents: bool,
+    /// Whether a connector's section states the recipients.
+    #[n(3)]
+    pub is_from_configuration: bool,
+    #[n(4)]
+    pub destroy_by: Option<UnixSeconds>,
+    #[n(5)]
+    pub retain_s: Option<u64>,
+    /// The ceiling under which the version was planned. It also binds the versions that the hub makes from it.
+    #[n(6)]
+    pub planned_ceiling: Option<Ceiling>,
+    #[n(7)]
+    pub reach: Reach,
+}
+
+impl Terms {
+    /// `None` for another hub's object, and for a version that an earlier release stored or a peer gave back.
+    pub fn of(record: &ObjectRecord) -> Option<Self> {
+        minicbor::decode(record.terms.as_deref()?).ok()
+    }
+
+    /// The source as rules read it.
+    pub fn source(&self) -> &str {
+        self.source.as_deref().unwrap_or(OPERATORS)
+    }
+
+    /// Whether any recipient is stated, or `--only`.
+    pub fn has_recipients(&self) -> bool {
+        is_addressed(&self.addressing) || self.serves_constituents
+    }
+}
+
+/// Who may read a local object, as far as policy permits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum Reach {
+    /// Its author and this hub's own people.
+    #[n(0)]
+    Kept,
+    /// As `Kept`, and its values are offered for private matching.
+    #[n(1)]
+    KeptButMatched,
+    /// Everybody at this hub.
+    #[default]
+    #[n(2)]
+    National,
+    /// As `National`, and a hub got this version or an earlier one.
+    #[n(3)]
+    Released,
+}
+
+impl Reach {
+    /// The reach of any stored version.
+    pub fn of(record: &ObjectRecord) -> Self {
+        Terms::of(record).map_or(Self::Released, |terms| terms.reach)
+    }
+
+    pub const fn is_kept(self) -> bool {
+        matches!(self, Self::Kept | Self::KeptButMatched)
+    }
+}
+
+fn is_addressed(addressing: &Addressing) -> bool {
+    addressing.only || !addressing.to.is_empty() || !addressing.groups.is_empty()
 }
 
 /// How the publish options changed one event.

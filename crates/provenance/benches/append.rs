@@ -56,6 +56,7 @@ fn new_leaf(n: u64) -> NewLeaf {
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     };
     let observables = vec![format!("198.51.{}.{}", n / 256 % 256, n % 256)];
     let object = NewObject { record, payload: Zeroizing::new(vec![n as u8; 1_024]).into(), observables };

@@ -100,6 +100,7 @@ fn event(store: &Store, n: u64) -> NewLeaf {
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     };
     let mut entry = CatalogEntry::new(vec![0; 100], n);
     (0..VALUES_PER_EVENT).for_each(|value| entry.add(term(store, n * VALUES_PER_EVENT + value)));

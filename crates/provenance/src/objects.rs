@@ -361,6 +361,7 @@ mod tests {
             data_key: None,
             observables: Vec::new(),
             retain_until: None,
+            terms: None,
         };
         let object =
             NewObject { record, payload: Zeroizing::new(vec![8; 100]).into(), observables: vec!["192.0.2.1".into()] };

@@ -104,6 +104,9 @@ pub struct ObjectRecord {
     /// End of retention, if the publisher set one.
     #[n(12)]
     pub retain_until: Option<UnixSeconds>,
+    /// The terms under which this hub published it, as the hub encodes them. They outlast an erasure, for the next version.
+    #[cbor(n(13), with = "minicbor::bytes")]
+    pub terms: Option<Vec<u8>>,
 }
 
 impl ObjectRecord {

@@ -54,6 +54,7 @@ mod slow {
             data_key: None,
             observables: Vec::new(),
             retain_until: None,
+            terms: None,
         };
         let digest = HeaderDigest([1; 32]);
         let envelope = ForeignEnvelope { digest, bytes: envelope.finish().unwrap(), expires: UnixSeconds(9) };

@@ -240,15 +240,18 @@ impl Performer<'_> {
     }
 }
 
-/// The options `--to`, `--only` and `--destroy-by`, as far as the version has them.
+/// The options `--to`, `--only` and `--destroy-by`. They lift what the version does not have.
 fn state_terms(version: &Version) -> Result<Vec<String>> {
-    let mut options = Vec::new();
-    if !version.to.is_empty() {
-        let recipients = Vec::from_iter(version.to.iter().map(to_word)).join(",");
-        options.push(format!("to={recipients}&only={}", version.only));
+    let mut recipients = Vec::from_iter(version.to.iter().map(to_word));
+    if !version.only {
+        recipients.push("all".to_owned());
     }
+
+    let mut options = vec![format!("to={}&only={}", recipients.join(","), version.only)];
     if let Some(limit) = version.destroy_by {
         options.push(format!("destroy_by={}", documents::format_rfc_3339(limit)?));
+    } else {
+        options.push("destroy_by=none".to_owned());
     }
     Ok(options)
 }

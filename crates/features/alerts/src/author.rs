@@ -19,13 +19,21 @@ pub struct AlertAuthor {
     handles_alerts: bool,
     /// Acts for the hub's operators, and so for every organisation of the hub.
     is_operator: bool,
+    /// What `sharing.toml` calls its organisation.
+    source: String,
 }
 
 impl AlertAuthor {
     /// Creates an author with the permissions of `account`.
     pub fn from_account(account: &Account) -> Self {
         let handles_alerts = account.handles_alerts();
-        Self { principal: account.principal(), publishes: account.publishes, handles_alerts, is_operator: false }
+        Self {
+            principal: account.principal(),
+            publishes: account.publishes,
+            handles_alerts,
+            is_operator: false,
+            source: account.source(),
+        }
     }
 
     /// Creates an author for a console session. In the console, a person who may publish counts as an operator.
@@ -42,7 +50,7 @@ impl AlertAuthor {
     pub fn external_recipient() -> Self {
         let client = Client { need_to_know: true, public_body: true, ..Client::new(ClientKind::Constituent) };
         let principal = Principal { client, ..Self::with_full_rights("early warning").principal };
-        Self { principal, publishes: false, handles_alerts: false, is_operator: false }
+        Self { principal, publishes: false, handles_alerts: false, is_operator: false, source: String::new() }
     }
 
     /// The service itself, which indexes every alert and sends receipts.
@@ -58,7 +66,12 @@ impl AlertAuthor {
             client,
             assets: None,
         };
-        Self { principal, publishes: true, handles_alerts: true, is_operator: true }
+        Self { principal, publishes: true, handles_alerts: true, is_operator: true, source: String::new() }
+    }
+
+    /// What `sharing.toml` calls the source of its alerts.
+    pub(crate) fn source(&self) -> &str {
+        if self.is_operator { cresset_hub::order::OPERATORS } else { &self.source }
     }
 
     /// The principal that is used for this author's reads.

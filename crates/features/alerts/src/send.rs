@@ -85,7 +85,9 @@ impl AlertService {
             return self.rebuild_earlier_send_result(author, &id);
         }
 
-        let release = self.plan_release(&alert, None, build_urgent_parameters(ALERT_MEDIA_TYPE, addressing))?;
+        let source = Some(author.source().to_owned());
+        let parameters = PublishParameters { source, ..build_urgent_parameters(ALERT_MEDIA_TYPE, addressing) };
+        let release = self.plan_release(&alert, None, parameters)?;
         self.check_has_recipients(&release)?;
         Ok(self.record_owner_and_publish(author, release)?)
     }

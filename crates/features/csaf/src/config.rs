@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use cresset_gateway::outbound_section;
+use cresset_gateway::source_section;
 use jiff::civil::Date;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -24,7 +24,7 @@ pub struct ProviderConfig {
     pub contact: Option<Url>,
 }
 
-outbound_section! {
+source_section! {
     /// `[[csaf]]`: a provider whose advisories this hub publishes.
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]

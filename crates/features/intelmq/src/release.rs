@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, Organisation};
-use cresset_gateway::submissions::{NewSubmission, build_unattended_release_request};
+use cresset_gateway::submissions::NewSubmission;
 use cresset_hub::access::{AccessAction, AccountId};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::jobs::Next;
@@ -172,12 +172,13 @@ impl SpoolPublisher {
         let addressing =
             batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.build_country_addressing(country))?;
         let media_type = Some(INTELMQ_MEDIA_TYPE.to_owned());
-        let parameters = PublishParameters { addressing, media_type, ..PublishParameters::default() };
+        let source = Some(account.source());
+        let parameters = PublishParameters { addressing, media_type, source, ..PublishParameters::default() };
 
         let organisation = account.organisation.uuid;
         let claim = OwnershipClaim { organisation, object: batch.uuid, media_type: INTELMQ_MEDIA_TYPE, version: None };
         block_in_place(|| publisher.claim_object(&claim))?;
-        publisher.release_or_hold(build_unattended_release_request(native, parameters)).await?;
+        publisher.publish_from_gateway(native.into(), parameters).await?;
 
         let reader = access.reader(account.principal(), OUTPUT, std::sync::Weak::new());
         Ok(block_in_place(|| reader.write_access_log_entry(AccessAction::Published, &batch.uuid))?)

@@ -18,6 +18,7 @@ use super::handle::ObjectHandle;
 use super::output::{OutputTarget, TransferBoundary};
 use crate::log::LocalLog;
 use crate::log::anchoring::LogConfirmations;
+use crate::order::Terms;
 
 /// Decides for one principal and output, under one state of the policy.
 #[derive(Clone)]
@@ -69,6 +70,9 @@ impl AccessDecider<'_> {
         if let Some(country) = profile.imported_from {
             // Policy does not know a partner consortium's hubs, so use the importing hub as the origin.
             context.object.origin = Some(OriginHub { hub: handle.origin, country });
+        }
+        if self.engine.reads_source() {
+            context.object.source = handle.record.as_deref().and_then(Terms::of).and_then(|terms| terms.source);
         }
         context.object.kind = profile.kind;
         context.object.anchoring = self.load_anchoring_level_if_needed(handle);

@@ -45,6 +45,7 @@
 //!
 //! - its top-level unit is left out, or its origin or this hub is not in the roster;
 //! - the version is in quarantine;
+//! - it is kept, and is read by neither its author nor this hub's own people;
 //! - it has an internal format, such as a partner's roster, that the reader was not made for;
 //! - it is raw telemetry for another organisation or an AI assistant, and names no victim within the principal's assets;
 //! - it is erased or damaged, or it must be redacted and has a marking that its summary lacks.

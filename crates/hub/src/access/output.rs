@@ -104,6 +104,15 @@ impl OutputTarget {
         if self.is_assistant() { self } else { Self { destination: OutputDestination::Outside(exit), ..self } }
     }
 
+    /// Whether somebody looks at the results, and no tool acts on them.
+    pub(super) const fn is_for_reading(self) -> bool {
+        matches!(self.destination, OutputDestination::Staff) && !matches!(self.surface, ExportSurface::BlockList)
+    }
+
+    pub(super) const fn is_matching(self) -> bool {
+        matches!(self.destination, OutputDestination::Outside(Exit::Matching))
+    }
+
     pub(super) const fn is_assistant(self) -> bool {
         matches!(self.destination, OutputDestination::Assistant)
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_policy::{ClientKind, ExportSurface};
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
@@ -10,6 +11,8 @@ use super::cache::ObjectProfile;
 use super::grant::{ReadGrant, VictimIndex, Visibility};
 use super::handle::ObjectHandle;
 use super::reader::Reader;
+use crate::catalog::ownership::Owner;
+use crate::order::Reach;
 
 impl Reader<'_> {
     /// Whether the principal sees the current version of an object, by its summary.
@@ -44,11 +47,32 @@ impl Reader<'_> {
             return Ok(Visibility::Visible(ReadGrant::allow_all(profile)));
         }
 
+        if !self.is_within_reach(handle)? {
+            return Ok(Visibility::Hidden);
+        }
+
         let Some(grant) = self.decider.decide_grant(handle, profile) else { return Ok(Visibility::Hidden) };
         if self.ignores_assets {
             return Ok(Visibility::Visible(grant));
         }
         self.apply_asset_filter(handle, grant, draft)
+    }
+
+    /// A kept object is for this hub's own people, and for the organisation that wrote it. No output passes it on.
+    fn is_within_reach(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
+        let reach = handle.record.as_deref().map_or(Reach::National, Reach::of);
+        if !reach.is_kept() || (reach == Reach::KeptButMatched && self.output().is_matching()) {
+            return Ok(true);
+        }
+
+        if self.output().is_for_reading() && self.decider.client.kind == ClientKind::Person {
+            return Ok(true);
+        }
+
+        // An author reads back through the gateway that took the object.
+        let is_gateway = self.output().is_for_reading() || self.surface() == ExportSurface::Taxii;
+        let author = Owner::Organisation(self.principal().organisation);
+        Ok(is_gateway && self.access.catalog.find_owner(&handle.object.uuid)? == Some(author))
     }
 
     /// Narrows what policy lets a reader see (`grant`) to the victims within the reader's assets, which are its own

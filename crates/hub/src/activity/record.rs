@@ -186,6 +186,9 @@ crate::states! {
         /// It was withdrawn.
         #[n(2)]
         Withdrew = "withdrew",
+        /// It was stored, and no other hub got it.
+        #[n(3)]
+        Stored = "stored",
     }
 }
 

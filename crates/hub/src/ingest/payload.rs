@@ -212,6 +212,7 @@ fn build_object_record(
         data_key: None,
         observables: Vec::new(),
         retain_until: share.retention,
+        terms: None,
     }
 }
 

@@ -22,6 +22,7 @@ pub mod request;
 pub mod response;
 pub(crate) mod revise;
 pub(crate) mod supersede;
+mod terms;
 pub(crate) mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,6 +55,7 @@ use crate::config::RetentionPeriod;
 use crate::log::LocalLog;
 use crate::membership::Membership;
 use crate::membership::first_contact::FirstContactCheck;
+use crate::order::Terms;
 use crate::policy::PolicyService;
 use crate::review::quality::QualityChecks;
 use crate::review::quality::report::QualityFindings;
@@ -336,6 +338,8 @@ pub struct PlannedPublish {
     pub store_unreleased: bool,
     /// Whether it is stored for its author and this hub's own people only.
     pub is_kept: bool,
+    /// What is stored with it, for its readers and its next version.
+    pub(crate) terms: Option<Box<Terms>>,
     /// Hubs that hold an earlier version and get nothing of this one. Known once it is rehearsed or executed.
     pub earlier_holders: Vec<EarlierVersionHolders>,
     /// A restore has lost the record of who got an earlier release. Known together with `earlier_holders`.

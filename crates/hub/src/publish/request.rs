@@ -29,7 +29,8 @@ pub struct PublishQuery {
     pub columns: Option<String>,
     /// Sharing groups by name or hexadecimal id, comma-separated.
     pub group: Option<String>,
-    /// Hubs by country, domain or hexadecimal id, comma-separated.
+    /// Hubs by country, domain or hexadecimal id, comma-separated. Also `constituents`, and `all`, which lifts the limits of the
+    /// earlier version. Without `to`, `group` and `only`, its recipients are inherited.
     pub to: Option<String>,
     /// Release GREEN and CLEAR to the addressed hubs only.
     pub only: bool,
@@ -41,7 +42,7 @@ pub struct PublishQuery {
     pub lane: Lane,
     /// Seconds until release. If absent, the configured hold window, which does not apply to the URGENT lane.
     pub hold_s: Option<u64>,
-    /// When every holder has to destroy it: an RFC 3339 time, or a date.
+    /// When every holder has to destroy it: an RFC 3339 time, a date, or `none`. If absent, as for the earlier version.
     pub destroy_by: Option<String>,
     /// Sets the destroy-by time from a retention class: a name in `[publish.retention]`, or a period such as `90d`.
     pub retention: Option<String>,

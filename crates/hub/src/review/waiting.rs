@@ -11,7 +11,7 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
 
-use crate::order::{EventAmendment, PublishParameters};
+use crate::order::{EventAmendment, PublishParameters, Terms};
 use crate::text::format_utc_time;
 
 /// Pseudo rule id for the question about a MISP distribution level.
@@ -72,6 +72,9 @@ pub struct Waiting {
     /// It has no document, and stands for the stored version.
     #[cbor(n(17), skip_if = "Not::not")]
     pub is_stored: bool,
+    /// What it has inherited, and what its successor inherits.
+    #[n(20)]
+    pub(crate) terms: Option<Box<Terms>>,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -205,6 +208,7 @@ impl Waiting {
             destroy_by: None,
             floor: None,
             is_stored: false,
+            terms: None,
         }
     }
 

@@ -75,6 +75,9 @@ pub struct Submission {
     /// Whether, when submitted, it would have replaced another owner's STIX object.
     #[cbor(n(8), skip_if = "Not::not")]
     is_contested: bool,
+    /// See [`Account::source`]. Releases up to 0.5.0 did not record it.
+    #[n(9)]
+    pub source: Option<String>,
 }
 
 impl Submission {
@@ -133,6 +136,7 @@ impl SubmissionQueue {
             bytes: document.len() as u64,
             since: self.hub.now(),
             is_contested: false,
+            source: Some(author.source()),
         };
         submission.is_contested = self.would_replace_foreign_object(&submission, &document);
 
@@ -260,7 +264,8 @@ impl SubmissionQueue {
         }
 
         // Publish the document in the format in which it was submitted, whatever `query` says.
-        let query = PublishQuery { media_type: Some(submission.media_type.clone()), ..query };
+        let source = submission.source.clone();
+        let query = PublishQuery { media_type: Some(submission.media_type.clone()), source, ..query };
         let response = self.publisher.publish(operator, [plan, document].concat(), query).await?;
 
         // It was merely stored. Keep the document queued, so that the operator can add a label or recipients.
@@ -374,7 +379,7 @@ pub fn build_unattended_release_request(
     native: impl Into<PublishDocument>,
     order: PublishParameters,
 ) -> ReleaseRequest {
-    let terms = PublishMode::Order(order);
+    let terms = PublishMode::Order(PublishParameters { keeps_readers: true, ..order });
     ReleaseRequest { native: native.into(), mode: terms, publisher: None, hold_s: None }
 }
 
@@ -410,6 +415,7 @@ mod tests {
             bytes,
             since: UnixSeconds(1),
             is_contested: false,
+            source: None,
         }
     }
 

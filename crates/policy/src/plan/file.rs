@@ -50,6 +50,9 @@ pub struct PlanFile {
     /// The source objects that the document was derived from, if any. Encoded as an optional extension field.
     #[n(1001)]
     pub derived_from: Option<Vec<(ObjectUuid, ObjectVersion)>>,
+    /// The options that the publisher stated, as the hub encodes them. The tables cannot tell them from inherited ones.
+    #[cbor(n(1002), with = "minicbor::bytes")]
+    pub options: Option<Vec<u8>>,
 }
 
 /// The plan of one object.
@@ -96,7 +99,17 @@ impl PlanFile {
         objects: Vec<PlannedObject>,
     ) -> Self {
         let (roster_version, roster) = roster;
-        Self { layout: LAYOUT, hub, made, roster_version, roster, objects, media_type: None, derived_from: None }
+        Self {
+            layout: LAYOUT,
+            hub,
+            made,
+            roster_version,
+            roster,
+            objects,
+            media_type: None,
+            derived_from: None,
+            options: None,
+        }
     }
 
     /// The canonical bytes.

@@ -74,6 +74,7 @@ pub(crate) fn record(n: u64, version: u64) -> ObjectRecord {
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     }
 }
 

@@ -107,6 +107,7 @@ fn held(index: u64) -> ProcessedLeaf {
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     };
     let object = NewObject { record, payload: Zeroizing::new(vec![8]).into(), observables: vec!["192.0.2.1".into()] };
     ProcessedLeaf { object: Some(object), review: Some(vec![0]), ..ProcessedLeaf::nothing(LOG, LeafIndex(index)) }

@@ -76,6 +76,7 @@ fn add(store: &Store, n: u8) {
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     };
     let new = NewObject { record, payload: Zeroizing::new(vec![n; 9]).into(), observables: Vec::new() };
     store

@@ -44,6 +44,7 @@ fn large(store: &Store, n: u64) -> NewLeaf {
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     };
     NewLeaf {
         opening: Some(opening(n)),

@@ -39,6 +39,7 @@ fn full(n: u64) -> NewLeaf {
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     };
     let payload = Zeroizing::new(b"payload".to_vec());
     NewLeaf {

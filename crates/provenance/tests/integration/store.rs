@@ -183,6 +183,7 @@ fn object(n: u64) -> NewObject {
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     };
     let payload = Zeroizing::new(format!("canary-payload-{n}").into_bytes());
     NewObject {
@@ -449,6 +450,7 @@ fn what_is_held_of_others_is_destroyed_and_stated() {
                 data_key: None,
                 observables: Vec::new(),
                 retain_until: None,
+                terms: None,
             },
             payload: Zeroizing::new(b"content".to_vec()).into(),
             observables: vec!["192.0.2.7".into()],

@@ -269,6 +269,10 @@ impl Bench {
             every: 1,
             organisations: Vec::new(),
             formats: Vec::new(),
+            terms: cresset_hub::publish::request::PublishQuery {
+                source: Some("misp:national".into()),
+                ..Default::default()
+            },
         };
         let connector = open_connector(&alone, folder.path(), config.clone());
         Self { alone, _server: server, content, connector, config, folder }
@@ -506,6 +510,7 @@ fn hold_copy(services: &HubServices, uuid: &str) {
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     };
     let object = NewObject { record, payload: zeroize::Zeroizing::new(vec![0]).into(), observables: Vec::new() };
     services

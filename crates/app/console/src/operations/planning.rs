@@ -229,7 +229,8 @@ impl ConsoleReleasePlanner {
                 self.queues.require_visible(reader, PendingKind::Contribution, id)?;
                 let (summary, document) =
                     self.queues.submissions.load_summary_and_document(&self.documents.accounts, id)?;
-                let query = PublishQuery { media_type: summary.media_type, ..PublishQuery::default() };
+                let query =
+                    PublishQuery { media_type: summary.media_type, source: summary.source, ..PublishQuery::default() };
                 Ok(PlanInput::new(PlanOrigin::Contribution(id), document, query))
             }
             DocumentSource::Plan(id) => {

@@ -88,7 +88,7 @@ pub struct ObjectActivity {
     pub tlp: Option<String>,
     /// The newest version that was read.
     pub version: Option<u64>,
-    /// `read`, `downloaded`, `saved`, `published` and `withdrew`.
+    /// `read`, `downloaded`, `saved`, `stored`, `published` and `withdrew`.
     pub actions: BTreeSet<String>,
     /// The addresses from which that was done.
     pub addresses: BTreeSet<String>,

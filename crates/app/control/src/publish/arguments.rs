@@ -28,7 +28,7 @@ pub struct PublishArguments {
     /// Sharing groups by name or id, comma-separated.
     #[arg(long, value_name = "GROUP,..")]
     pub(crate) group: Option<String>,
-    /// Hubs by country, domain or id, comma-separated.
+    /// Hubs by country, domain or id, or `constituents`, comma-separated. Later versions keep them until `--to all`.
     #[arg(long, value_name = "HUB,..")]
     pub(crate) to: Option<String>,
     /// Send TLP:GREEN and TLP:CLEAR only to the hubs named with --to or --group.
@@ -40,7 +40,7 @@ pub struct PublishArguments {
     /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds)]
     pub(crate) hold: Option<u64>,
-    /// Have all hubs, including this one, destroy the objects at this time (2027-06-30, 2027-06-30T12:00:00Z).
+    /// Have all hubs, including this one, destroy the objects at this time (2027-06-30, 2027-06-30T12:00:00Z). Later versions keep it until `none`.
     #[arg(long, value_name = "TIME", conflicts_with = "plan")]
     pub(crate) destroy_by: Option<String>,
     /// Have all hubs destroy the objects after a duration (90d, 12h), or as a configured retention class says.

@@ -488,6 +488,7 @@ fn hold_same(hub: &ControlServices, n: u8, uuid: u8, reason: NotAcceptedReason) 
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     };
     let case = ReceivedCase { object, reason, words: "as told".into(), since: hub.status.log.now() };
     let reception = ProcessedLeaf {

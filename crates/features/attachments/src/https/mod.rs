@@ -65,7 +65,8 @@ impl AttachmentRoutes {
             let message = format!("An attachment has at most {} GiB.", ATTACHMENT_BYTES_MAX >> 30);
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
         }
-        let request = parse_upload_request(header_text(headers, METADATA), size).map_err(HttpError::bad_request)?;
+        let mut request = parse_upload_request(header_text(headers, METADATA), size).map_err(HttpError::bad_request)?;
+        request.query.source = Some(caller.source());
         let upload = self.attachments.uploads().begin_or_resume(owner, request).await.map_err(to_http_error)?;
         let location = [(LOCATION, format!("/attachments/uploads/{}", upload.id.hyphenated()))];
         Ok((StatusCode::CREATED, build_progress_headers(&upload), location).into_response())

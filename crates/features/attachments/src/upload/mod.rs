@@ -208,7 +208,8 @@ impl UploadService {
 
         // Choose the key that will encrypt the content. Create the file first, and delete it again if its record
         // cannot be stored.
-        let secret = UploadSecret { key: random_bytes().map_err(ServiceError::internal)?, upload: request };
+        let source = request.query.source.clone();
+        let secret = UploadSecret { key: random_bytes().map_err(ServiceError::internal)?, upload: request, source };
         self.context.reserve_file(id, FileStage::Upload, secret.upload.size)?;
         if let Err(error) = self.register.add(id, uploader_name, &secret, now) {
             self.context.directory.remove(&id)?;

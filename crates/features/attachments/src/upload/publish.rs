@@ -28,7 +28,7 @@ impl UploadService {
         id: &ObjectUuid,
     ) -> Result<PublishResponse, ServiceError> {
         self.with_locked_upload(uploader, id, move |uploads, guard| {
-            let (manifest, UploadSecret { key, upload }) = uploads.build_manifest(guard)?;
+            let (manifest, UploadSecret { key, upload, .. }) = uploads.build_manifest(guard)?;
             let query = PublishQuery { dry_run: true, plan_out: true, ..upload.query };
             uploads.context.publisher.plan_manifest(uploader.user(), &encode_manifest(&manifest, key), &query)
         })
@@ -84,7 +84,8 @@ impl UploadService {
         let digests = session.compute_digests(&self.stop).map_err(disk_error)?;
         let beginning = session.read_beginning(SCREENED_BYTES_MAX).map_err(disk_error)?;
 
-        let secret = self.register.load_secret(&guard.slot)?.ok_or_else(upload_not_found_error)?;
+        let mut secret = self.register.load_secret(&guard.slot)?.ok_or_else(upload_not_found_error)?;
+        secret.upload.query.source = secret.source.take();
         let manifest = manifest_from_request(id, &secret.upload, digests)?;
         check_content(&manifest, &beginning, &self.context.publisher.detectors())?;
         Ok((manifest, secret))
@@ -105,7 +106,7 @@ impl UploadService {
         }
 
         // If the client has stated the file's hash and the content differs, discard the upload and fail.
-        let (manifest, UploadSecret { key, upload }) = self.build_manifest(guard)?;
+        let (manifest, UploadSecret { key, upload, .. }) = self.build_manifest(guard)?;
         self.verify_checksum_or_discard_upload(&manifest, options.sha256.as_deref())?;
 
         let publisher = &self.context.publisher;

@@ -38,6 +38,8 @@ pub(super) struct UploadRecord {
 pub(super) struct UploadSecret {
     pub(super) key: [u8; 32],
     pub(super) upload: NewUpload,
+    /// The source in its query, which is not serialised there.
+    pub(super) source: Option<String>,
 }
 
 pub(super) struct UploadSlot {

@@ -269,9 +269,10 @@ impl CsafFetcher {
 
     /// Publishes advisories. `label` applies to those that state no TLP.
     async fn publish_documents(&self, documents: Vec<u8>, label: Option<Tlp>) -> Result<PublishResponse, ServiceError> {
-        let parameters =
-            PublishParameters { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..PublishParameters::default() };
-        let options = IntakeOptions { label, ..IntakeOptions::default() };
+        let terms = self.publisher.resolve_parameters(&self.config.terms("csaf"));
+        let terms = terms.map_err(|error| ServiceError::retryable_error(error.message))?;
+        let parameters = PublishParameters { media_type: Some(CSAF_MEDIA_TYPE.to_owned()), ..terms };
+        let options = IntakeOptions { label: label.or(self.config.label), ..IntakeOptions::default() };
         let (native, parameters) =
             self.publisher.normalise_document_and_pin_inputs(documents, options, None, parameters).await?;
         self.publisher.release_or_hold(build_unattended_release_request(native, parameters)).await

@@ -10,16 +10,16 @@ use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, Downloader, KeyFile, StepProgress, StepTrigger,
     check_key_placeholder,
 };
-use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo, outbound_section};
+use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo, source_section};
 use cresset_hub::publish::Publisher;
 use cresset_hub::publish::feed::FeedPublisher;
 use cresset_hub::publish::intake::EDITION_RENEWAL_S;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{FeedCounts, PublishResponse};
-use cresset_hub::publish::submit::parse_intake_options;
 use cresset_interop::feed::FeedOptions;
 use cresset_interop::{KnownFeeds, ListOptions};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
+use cresset_protocol::object::marking::Tlp;
 use serde::Deserialize;
 use url::Url;
 
@@ -139,7 +139,7 @@ impl ListConnector {
 /// The largest list that the importer reads.
 pub(super) const LIST_BYTES_MAX: usize = 64 << 20;
 
-outbound_section! {
+source_section! {
     /// `[[list]]`: a list of indicators at a URL, which the hub publishes as a feed of its operators.
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -158,16 +158,8 @@ outbound_section! {
         pub key_header: Option<String>,
         /// The feed's title; its name if absent.
         pub title: Option<String>,
-        /// The TLP of a list that states none.
-        pub label: Option<String>,
         /// The PAP of a list that states none.
         pub pap: Option<String>,
-        /// Sharing groups to address.
-        #[serde(default)]
-        pub groups: Vec<String>,
-        /// Hubs to address.
-        #[serde(default)]
-        pub to: Vec<String>,
         /// What columns mean, each as `NAME=MEANING`.
         #[serde(default)]
         pub columns: Vec<String>,
@@ -175,8 +167,6 @@ outbound_section! {
         pub encoding: Option<String>,
         /// By how many per cent an edition may be shorter than the last.
         pub max_drop: Option<u8>,
-        /// The retention class or period of each edition.
-        pub retention: Option<String>,
     }
     paths: key_file
 }
@@ -205,8 +195,7 @@ impl ListSourceConfig {
         }
 
         // An attacker can notice blocking. That gives nothing away about a public list, but it may about a restricted one.
-        let label = self.label.as_deref().unwrap_or_default().to_ascii_lowercase();
-        if matches!(label.trim_start_matches("tlp:"), "clear" | "white" | "green") {
+        if matches!(self.label, Some(Tlp::Clear | Tlp::Green)) {
             self.pap.get_or_insert_with(|| "green".to_owned());
         }
         Ok(())
@@ -229,7 +218,6 @@ impl ListSourceConfig {
         FeedOptions::parse(&self.name, self.pap.as_deref()).map_err(|error| error.cause)?;
         ListOptions::parse(self.columns.iter().map(String::as_str), self.encoding.as_deref())
             .map_err(|error| error.cause)?;
-        parse_intake_options(self.label.as_deref(), None).map_err(|error| error.message)?;
 
         if self.max_drop > Some(100) {
             return Err("invalid `max_drop`: expected 0 to 100 per cent".to_owned());
@@ -256,15 +244,11 @@ impl ListSourceConfig {
         PublishQuery {
             feed: Some(self.name.clone()),
             title: self.title.clone(),
-            label: self.label.clone(),
             pap: self.pap.clone(),
-            group: Some(self.groups.join(",")),
-            to: Some(self.to.join(",")),
             columns: Some(self.columns.join("\n")),
             encoding: self.encoding.clone(),
             max_drop: self.max_drop,
-            retention: self.retention.clone(),
-            ..PublishQuery::default()
+            ..self.terms("list")
         }
     }
 }

@@ -101,6 +101,7 @@ pub(crate) async fn publish_edition(
     let Query(params) = params.map_err(|error| HttpError::bad_request(error.body_text()))?;
     let query = PublishQuery {
         feed: Some(name),
+        source: Some(caller.source()),
         label: params.label,
         pap: params.pap,
         title: params.title,

@@ -10,6 +10,7 @@ use cresset_gateway::Caller;
 use cresset_hub::access::AccessAction;
 use cresset_hub::activity::WriteAction;
 use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::PublishDocument;
 use cresset_hub::publish::response::{PublishResponse, PublishedObject};
 use cresset_hub::review::quality::report::QualityFindings;
@@ -171,7 +172,7 @@ async fn publish_without_review(
     };
     let (pending, claimed, previous) = run_blocking_with_state(api, claim).await?;
 
-    let (state, release) = match publish_and_report_status(api, document.clone()).await {
+    let (state, release) = match publish_and_report_status(api, caller, document.clone()).await {
         Ok(published) => published,
         Err(error) => return Err(revert_claim_and_choose_error(api, claimed, previous, error).await),
     };
@@ -183,8 +184,13 @@ async fn publish_without_review(
 }
 
 /// Publishes a document. Returns its new state, and the `Release` section of the response.
-async fn publish_and_report_status(api: &ApiState, document: PublishDocument) -> Result<(ContributionStatus, Value)> {
-    let report = api.publisher.publish_from_gateway(document).await?;
+async fn publish_and_report_status(
+    api: &ApiState,
+    caller: &Caller,
+    document: PublishDocument,
+) -> Result<(ContributionStatus, Value)> {
+    let parameters = PublishParameters { source: Some(caller.source()), ..PublishParameters::default() };
+    let report = api.publisher.publish_from_gateway(document, parameters).await?;
     let state = if report.is_unsent() { ContributionStatus::OnHold } else { ContributionStatus::Published };
     Ok((state, build_release_section(&report)?))
 }
@@ -260,6 +266,7 @@ fn build_contribution(
         published_authors: pending.previous.as_ref().and_then(|before| before.published_authors.clone()),
         replaces: pending.previous.as_ref().and_then(|before| before.replaces),
         layout: None,
+        source: Some(caller.source()),
     }
 }
 

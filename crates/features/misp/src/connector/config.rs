@@ -4,11 +4,12 @@ use std::path::PathBuf;
 
 use cresset_gateway::config::EventFormat;
 use cresset_gateway::outbound::EgressSettings;
-use cresset_gateway::outbound_section;
+use cresset_gateway::source_section;
+use cresset_hub::publish::request::PublishQuery;
 use cresset_protocol::ids::ObjectUuid;
 use serde::{Deserialize, Deserializer};
 
-outbound_section! {
+source_section! {
     /// One MISP server.
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -43,7 +44,7 @@ outbound_section! {
     paths: key_file
 }
 
-outbound_section! {
+source_section! {
     /// One feed in MISP's format.
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -98,6 +99,8 @@ pub struct ConnectorConfig {
     pub organisations: Vec<ObjectUuid>,
     /// Other formats to convert to events and push to the server.
     pub formats: Vec<EventFormat>,
+    /// The source and options with which its events are published.
+    pub terms: PublishQuery,
 }
 
 impl From<&ServerConfig> for ConnectorConfig {
@@ -108,7 +111,8 @@ impl From<&ServerConfig> for ConnectorConfig {
         let id = id.unwrap_or_else(|| name.clone());
         let kind = MispSourceKind::Server;
         let key_file = Some(key_file);
-        Self { kind, name, id, url, key_file, egress, pull, push, withdraw, every, organisations, formats }
+        let terms = server.terms("misp");
+        Self { kind, name, id, url, key_file, egress, pull, push, withdraw, every, organisations, formats, terms }
     }
 }
 
@@ -117,7 +121,19 @@ impl From<&FeedConfig> for ConnectorConfig {
         let FeedConfig { name, id, url, key_file, every, .. } = feed.clone();
         let egress = feed.egress();
         let id = id.unwrap_or_else(|| name.clone());
-        Self { kind: MispSourceKind::Feed, name, id, url, key_file, egress, pull: true, every, ..Self::default() }
+        let terms = feed.terms("feed");
+        Self {
+            kind: MispSourceKind::Feed,
+            name,
+            id,
+            url,
+            key_file,
+            egress,
+            pull: true,
+            every,
+            terms,
+            ..Self::default()
+        }
     }
 }
 

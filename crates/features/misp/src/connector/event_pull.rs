@@ -8,7 +8,6 @@ use std::sync::Arc;
 use cresset_gateway::outbound::OutboundError;
 use cresset_hub::catalog::ownership::derive_source_organisation_id;
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::publish::{KnownVersion, PublishError};
 use cresset_hub::withdrawal::Class;
@@ -82,6 +81,12 @@ async fn claim_and_publish(
         return Ok(resolution);
     }
 
+    // A mistake in the connector's section is not the fault of the event.
+    connector
+        .publisher
+        .resolve_parameters(&connector.config.terms)
+        .map_err(|error| ConnectorError::Paused(error.message))?;
+
     // Record ownership before publishing. Otherwise, after a crash, the next version would seem to change another owner's event.
     state.record_outcomes(vec![(*event, SyncEntry { is_theirs: true, ..waiting.clone() })])?;
     let claim = ownership_claim(*event, derive_owner_organisation(connector), Some(contribution.version));
@@ -90,7 +95,7 @@ async fn claim_and_publish(
     let document = raise_version_if_withdrawn(connector, contribution, waiting)?;
 
     // Publish without an operator's Unix user id, because a MISP server cannot give approvals.
-    let published = connector.publisher.publish(None, document, PublishQuery::default()).await;
+    let published = connector.publisher.publish(None, document, connector.config.terms.clone()).await;
     let (outcome, mut detail) = match &published {
         Ok(report) => outcome_from_report(report),
         Err(error) if error.kind == ErrorKind::Invalid => (SyncOutcome::Refused, error.problem().message),

@@ -207,7 +207,7 @@ impl MispConnector {
         let (version, last_version) = self.build_emptied_event(uuid, now)?;
 
         // Skip the hold window (the publishing delay), because the withdrawal below would cancel a delayed publish.
-        let without_hold = PublishQuery { hold_s: Some(0), ..PublishQuery::default() };
+        let without_hold = PublishQuery { hold_s: Some(0), ..self.config.terms.clone() };
         let report = self.publisher.publish(None, last_version.document, without_hold).await?;
 
         // Withdraw the earlier versions only once the empty one is out.

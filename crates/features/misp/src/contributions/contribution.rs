@@ -57,6 +57,9 @@ pub struct Contribution {
     /// Where the rest of the event is, if the entry's document is only its head. Releases up to 0.3.0 stored the whole event.
     #[n(13)]
     pub layout: Option<DraftLayout>,
+    /// What `sharing.toml` calls its organisation. Releases up to 0.5.0 did not record it.
+    #[n(14)]
+    pub source: Option<String>,
 }
 
 /// The parts of a draft besides its head. Chunks and the index are documents of further queue entries.

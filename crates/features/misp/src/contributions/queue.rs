@@ -385,6 +385,7 @@ mod tests {
             published_authors: None,
             replaces: None,
             layout: None,
+            source: None,
         }
     }
 

@@ -39,6 +39,9 @@ pub struct ContributionSummary {
     /// Its format, unless it is a MISP event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub media_type: Option<String>,
+    /// What `sharing.toml` calls its organisation, for a dry run.
+    #[serde(skip)]
+    pub source: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -116,6 +119,7 @@ impl Contributions {
         let (entry, _lock) = self.lock_submission(id)?;
         let document = self.load_submitted_document(&entry)?;
         let contribution = entry.contribution;
+        let query = PublishQuery { source: contribution.source.clone(), ..query };
         if query.dry_run {
             return Ok((self.publisher.publish(operator, document, query).await?, None));
         }
@@ -204,6 +208,7 @@ impl Contributions {
         let accounts = accounts.snapshot();
         let known = accounts.get(account);
         Ok(ContributionSummary {
+            source: entry.contribution.source.clone(),
             id: entry.number.0,
             event: event.hyphenated(),
             version: version.0,

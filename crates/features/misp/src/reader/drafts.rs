@@ -124,6 +124,7 @@ impl EventReader<'_> {
             published_authors: None,
             replaces: None,
             layout: None,
+            source: None,
         })?;
         Ok(())
     }

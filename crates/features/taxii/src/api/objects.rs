@@ -10,6 +10,7 @@ use cresset_gateway::HttpError;
 use cresset_gateway::body::read_body;
 use cresset_gateway::limits::{pad_latency, pad_search_latency};
 use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::publish::request::PublishQuery;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use utoipa::IntoParams;
@@ -256,7 +257,8 @@ pub(super) async fn add_objects(
         }
 
         // `None`: objects without a sharing label get no default from this route.
-        let receipt = server.writer.publish_or_submit_envelope(&caller, &envelope, None)?;
+        let terms = PublishQuery { source: Some(caller.source()), ..PublishQuery::default() };
+        let receipt = server.writer.publish_or_submit_envelope(&caller, &envelope, &terms)?;
 
         // Store the outcome as a status resource, which the client can poll while objects are pending.
         Ok(json_response(StatusCode::ACCEPTED, &server.statuses.store_receipt_and_build_status(caller.id, receipt)?))

@@ -334,9 +334,9 @@ impl Poller {
             Organisation { public_body: true, ..Organisation::new(derive_source_organisation_id(&name), &name) };
         let account = Account { publishes: true, ..Account::for_connector(&name, organisation) };
 
-        let label = self.config.label;
+        let terms = self.config.terms("taxii");
         let task = cresset_tasks::spawn_blocking(move || {
-            writer.publish_or_submit_envelope(&account, &merge_pages(&pages)?, label)
+            writer.publish_or_submit_envelope(&account, &merge_pages(&pages)?, &terms)
         });
         let outcome = task.await.map_err(|_| PollErrorKind::PositionLost.into_error("the poll was interrupted"))?;
         let receipt =

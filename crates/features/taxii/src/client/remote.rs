@@ -8,13 +8,12 @@ use axum::http::header::{ACCEPT, AUTHORIZATION};
 use axum::http::{HeaderValue, Method, StatusCode};
 use cresset_gateway::connector::{ConnectorFailure, parse_retry_after};
 use cresset_gateway::outbound::{OutboundClient, OutboundResponse};
-use cresset_gateway::outbound_section;
+use cresset_gateway::source_section;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
-use cresset_protocol::object::marking::Tlp;
 use cresset_tasks::block_in_place;
 use data_encoding::BASE64;
 use jiff::Timestamp;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::write::{ENVELOPE_BYTES_MAX, Envelope};
@@ -212,7 +211,7 @@ pub(super) fn sanitise_remote_text(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control()).take(QUOTE_CHARS_MAX).collect()
 }
 
-outbound_section! {
+source_section! {
     /// A collection of another server, whose objects this hub publishes.
     #[derive(Clone, Debug, Deserialize)]
     #[serde(deny_unknown_fields)]
@@ -225,19 +224,11 @@ outbound_section! {
         pub user: Option<String>,
         /// File with the password for `user` or, without `user`, a bearer token or the whole `Authorization` value.
         pub key_file: Option<PathBuf>,
-        /// The TLP of objects that state none.
-        #[serde(default, deserialize_with = "deserialize_label")]
-        pub label: Option<Tlp>,
         /// Seconds between polls; 0 to poll only on command.
         #[serde(default = "default_interval_s", deserialize_with = "cresset_hub::duration::deserialize")]
         pub every: u64,
     }
     paths: key_file
-}
-
-fn deserialize_label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Tlp>, D::Error> {
-    let options = cresset_hub::publish::submit::parse_intake_options(Some(&String::deserialize(deserializer)?), None);
-    options.map(|options| options.label).map_err(serde::de::Error::custom)
 }
 
 const fn default_interval_s() -> u64 {

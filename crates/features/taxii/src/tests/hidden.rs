@@ -69,7 +69,13 @@ async fn a_client_that_polls_gets_what_an_embargo_held_back() {
         "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-000000000001", "info": "Embargoed", "timestamp": "1790000000", "published": true,
         "Tag": [{ "name": "tlp:green" }, { "name": format!("cresset:not-before=\"{ends}\"") }],
     }});
-    bench.hub.context.publisher.publish_from_gateway(event.to_string().into_bytes().into()).await.unwrap();
+    bench
+        .hub
+        .context
+        .publisher
+        .publish_from_gateway(event.to_string().into_bytes().into(), Default::default())
+        .await
+        .unwrap();
     bench.add(&green([1])).await;
     assert!(!bench.get(&bench.reader, "objects/").await.to_string().contains("Embargoed"));
     let since = format!("objects/?added_after={}", bench.latest(&bench.reader).await);

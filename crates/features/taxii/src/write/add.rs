@@ -11,10 +11,11 @@ use cresset_gateway::accounts::Account;
 use cresset_hub::access::{AccessAction, Reader};
 use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::error::ErrorKind;
+use cresset_hub::publish::request::PublishQuery;
+use cresset_hub::publish::submit::parse_intake_options;
 use cresset_interop::Format;
 use cresset_interop::stix::StixFormat;
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -55,15 +56,19 @@ enum PostedStatus {
 
 impl TaxiiWriter {
     /// Takes in an envelope, TAXII's list of STIX objects. Publishes the new ones, or submits them for an
-    /// operator's review if the account may not publish. `label` is the sharing label (TLP) for objects that have
-    /// none. A bad object does not fail the call: the result lists each as added, already known or failed. On
+    /// operator's review if the account may not publish. `terms` name their source, and may label and address
+    /// them. A bad object does not fail the call: the result lists each as added, already known or failed. On
     /// error, nothing is stored.
     pub(crate) fn publish_or_submit_envelope(
         &self,
         account: &Account,
         envelope: &Envelope<'_>,
-        label: Option<Tlp>,
+        terms: &PublishQuery,
     ) -> Result<AddObjectsResult> {
+        let parameters = self.publisher.resolve_parameters(terms)?;
+        let stated = parse_intake_options(terms.label.as_deref(), None)?.label;
+        let label = stated.or(self.publisher.find_standing_label(&parameters));
+
         // Read with the account's rights. The reader counts as cancelled once `request` is dropped.
         let request = Arc::new(());
         let reader = self.library.access.reader(account.principal(), OUTPUT, Arc::downgrade(&request));
@@ -71,7 +76,7 @@ impl TaxiiWriter {
 
         // Each check moves the objects that it refuses to `failures`, and the others go on.
         let (objects, failures) = envelope.partition_valid_objects(&requested);
-        let mut validation = EnvelopeValidation { objects, failures, label };
+        let mut validation = EnvelopeValidation { objects, failures, label, parameters };
 
         // Flag the ids that are not in the index. Most ids are new, and need no lookup of copies or owners.
         let terms = Vec::from_iter(validation.objects.iter().map(|object| to_search_term(&object.detail.id)));
@@ -184,7 +189,7 @@ impl TaxiiWriter {
         // Applying a default label takes the full preparation. Otherwise the document only needs a version number.
         let intake =
             if admission.label.is_some() { IntakeSteps::Full(admission.label) } else { IntakeSteps::Numbering };
-        let draft = self.build_draft(&account.organisation.uuid, &objects, intake)?;
+        let draft = self.build_draft(&account.organisation.uuid, &objects, intake, admission.parameters.clone())?;
 
         // Publish the document after the hub's usual delay (hold), or queue it for an operator if the account may
         // not publish.

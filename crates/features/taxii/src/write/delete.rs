@@ -236,7 +236,7 @@ impl TaxiiWriter {
         let withdrawn: Vec<_> = affected.iter().map(|(document, _)| document.uuid).collect();
         let mut planned = Vec::new();
         for (document, versions) in affected {
-            planned.push((document, self.build_and_claim_remainder(document, &versions, &withdrawn)?));
+            planned.push((document, self.build_and_claim_remainder(account, document, &versions, &withdrawn)?));
         }
 
         // Only now replace the documents.
@@ -283,6 +283,7 @@ impl TaxiiWriter {
     /// remaining object be shared more widely. `withdrawn` lists all documents that the same deletion affects.
     fn build_and_claim_remainder(
         &self,
+        account: &Account,
         document: &OwnedStixDocument,
         removed: &BTreeSet<(&str, Option<&str>)>,
         withdrawn: &[ObjectUuid],
@@ -300,7 +301,9 @@ impl TaxiiWriter {
         }
 
         // Validate the rest as a new bundle, without adding a default sharing label.
-        let draft = self.build_draft(&document.owner.organisation, &remaining, IntakeSteps::Full(None))?;
+        let source = Some(account.source());
+        let terms = PublishParameters { source, predecessor: Some(document.uuid), ..PublishParameters::default() };
+        let draft = self.build_draft(&document.owner.organisation, &remaining, IntakeSteps::Full(None), terms)?;
 
         // Compare the sharing restrictions (markings) before and after. A relationship, for example, inherits them
         // from the objects that it links, and a marking needs the object that defines it.

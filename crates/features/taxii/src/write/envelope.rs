@@ -1,6 +1,7 @@
 //! Splits an envelope into its objects, so that invalid objects can be rejected individually.
 
 use cresset_hub::error::ServiceError;
+use cresset_hub::order::PublishParameters;
 use cresset_interop::{json, stix};
 use cresset_protocol::object::marking::Tlp;
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,8 @@ pub(super) struct EnvelopeValidation<'e> {
     pub(super) failures: Vec<ObjectStatusDetail>,
     /// The default label for objects without a TLP.
     pub(super) label: Option<Tlp>,
+    /// The source and recipients of the objects.
+    pub(super) parameters: PublishParameters,
 }
 
 impl<'e> EnvelopeValidation<'e> {

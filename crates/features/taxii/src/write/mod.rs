@@ -135,11 +135,17 @@ impl TaxiiWriter {
     /// Bundles validated objects in order to parse them or compute their markings. The bundle is never stored.
     fn build_trial_draft(&self, objects: &[&str], label: Option<Tlp>) -> Result<DraftBundle> {
         let intake = if label.is_some() { IntakeSteps::Full(label) } else { IntakeSteps::None };
-        self.build_draft(&ObjectUuid([0; 16]), objects, intake)
+        self.build_draft(&ObjectUuid([0; 16]), objects, intake, PublishParameters::default())
     }
 
     /// Builds a bundle with a random id. A content-derived id would let recipients of a part confirm guesses about the rest.
-    fn build_draft(&self, organisation: &ObjectUuid, objects: &[&str], intake: IntakeSteps) -> Result<DraftBundle> {
+    fn build_draft(
+        &self,
+        organisation: &ObjectUuid,
+        objects: &[&str],
+        intake: IntakeSteps,
+        terms: PublishParameters,
+    ) -> Result<DraftBundle> {
         let id = uuid::Uuid::from_bytes(self.publisher.mint_uuid(organisation).0);
         let bundle = format!(r#"{{"type":"bundle","id":"bundle--{id}","objects":[{}]}}"#, objects.join(","));
         let uuid = ObjectUuid(id.into_bytes());
@@ -155,7 +161,7 @@ impl TaxiiWriter {
         };
 
         let media_type = Some(STIX_MEDIA_TYPE.to_owned());
-        let order = PublishParameters { media_type, amendments, ..PublishParameters::default() };
+        let order = PublishParameters { media_type, amendments, ..terms };
         Ok(DraftBundle { uuid, native: Arc::new(native), parameters: order, objects: objects.len() })
     }
 

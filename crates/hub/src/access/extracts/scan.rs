@@ -21,6 +21,7 @@ use crate::access::handle::ObjectHandle;
 use crate::access::reader::Reader;
 use crate::access::service::AccessService;
 use crate::catalog::{CatalogSummary, ChangeKind};
+use crate::order::Terms;
 
 /// Decisions that one scan remembers.
 const GROUPS_MAX: usize = 8_192;
@@ -161,7 +162,11 @@ impl AccessService {
         profile: &ObjectProfile,
     ) -> Result<Option<DecisionGroup>, StoreError> {
         let Some(record) = handle.record.as_deref() else { return Ok(None) };
-        if profile.imported_from.is_some()
+
+        // Who reads a kept object depends on its author.
+        let terms = Terms::of(record).unwrap_or_default();
+        if terms.reach.is_kept()
+            || profile.imported_from.is_some()
             || profile.redaction.is_some()
             || self.load_history_release_time(handle)?.is_some()
         {
@@ -179,7 +184,7 @@ impl AccessService {
             ..profile.summary.clone()
         };
         let inputs = codec::encode(&(record.origin, record.object.log, &record.format, summary, recipients));
-        let digest = domain::AT_REST.digest(&[b"decision group", &inputs]);
+        let digest = domain::AT_REST.digest(&[b"decision group", &inputs, terms.source.unwrap_or_default().as_bytes()]);
         let halves = digest.first_chunk().zip(digest.last_chunk());
         Ok(halves.map(|(first, last)| (u64::from_be_bytes(*first), u64::from_be_bytes(*last))))
     }

@@ -89,7 +89,7 @@ impl Publisher {
         // Run every check before the caller does its own work.
         self.check_manifest_release(&planned, query)?;
         let mode = match plan {
-            Some(file) => PublishMode::Plan(Box::new(self.load_approved_plan(user, file)?)),
+            Some(file) => PublishMode::Plan(Box::new(self.load_approved_plan(user, query.source.as_deref(), file)?)),
             None => PublishMode::Order(parameters),
         };
         prepare()?;

@@ -122,11 +122,6 @@ impl Publisher {
         ownership::was_released_to_nobody(&self.catalog, &version.0)
     }
 
-    /// Whether an operator named hubs or groups for the newest local version.
-    pub fn has_named_recipients(&self, id: &ObjectUuid) -> Result<bool, StoreError> {
-        ownership::has_named_recipients(&self.catalog, id)
-    }
-
     /// The unfiltered content of the version that is served. After a restore it may be only the part that other hubs had.
     pub fn open_served_view(&self, id: &ObjectUuid) -> Result<Option<VerifiedView>, StoreError> {
         self.catalog

@@ -32,6 +32,10 @@ pub use crate::publish::release::dispatch::{PublishMode, ReleaseRequest};
 #[cfg(test)]
 mod tests;
 
+/// The words of `to` that name no hub.
+const ALL: &str = "all";
+const CONSTITUENTS: &str = "constituents";
+
 /// A request whose document has been through intake.
 pub(in crate::publish) enum PreparedPublish {
     DryRun(DryRun),
@@ -119,7 +123,7 @@ impl Publisher {
             check_options_for_saved_plan(query, options)?;
 
             // Split a body into an approved plan and its document, and normalise the document with the plan's options.
-            let plan = self.load_approved_plan(user, &split_off_prefix(&mut body, length)?)?;
+            let plan = self.load_approved_plan(user, query.source.as_deref(), &split_off_prefix(&mut body, length)?)?;
             let parameters =
                 PublishParameters { media_type: plan.file.media_type.clone(), ..PublishParameters::default() };
             let (native, _) = self
@@ -145,12 +149,21 @@ impl Publisher {
         }))
     }
 
-    /// Publishes a gateway's document unchanged, without a user or approvals. Objects without a recipient are still stored locally.
+    /// Publishes a gateway's normalised document, without a user or approvals. Only a standing label changes it.
     pub async fn publish_from_gateway(
         self: &Arc<Self>,
-        native: PublishDocument,
+        mut native: PublishDocument,
+        parameters: PublishParameters,
     ) -> Result<PublishResponse, ServiceError> {
-        let mode = PublishMode::Order(PublishParameters::default());
+        let mut parameters = PublishParameters { keeps_readers: true, ..parameters };
+        if self.find_standing_label(&parameters).is_some() {
+            let bytes = native.bytes().to_vec();
+            let labelled =
+                self.normalise_document_and_pin_inputs(bytes, IntakeOptions::default(), None, parameters).await?;
+            (native, parameters) = (labelled.0.into(), labelled.1);
+        }
+
+        let mode = PublishMode::Order(parameters);
         self.release_or_hold(ReleaseRequest { native, mode, publisher: None, hold_s: None }).await
     }
 
@@ -165,7 +178,9 @@ impl Publisher {
     ) -> Result<(Vec<u8>, PublishParameters), ServiceError> {
         self.run_blocking_with_service(move |service| {
             let format = service.find_format(parameters.media_type.as_deref());
-            let options = IntakeOptions { matchable: options.matchable || parameters.matchable, ..options };
+            let matchable = options.matchable || parameters.matchable;
+            let unlabelled = service.find_standing_label(&parameters);
+            let options = IntakeOptions { matchable, unlabelled, ..options };
             let (native, amendments) = normalise::prepare_document(service, format, bytes, options, user)?;
 
             let derived_from = match &parameters.derived_from {
@@ -218,12 +233,23 @@ impl Publisher {
     pub fn resolve_parameters(&self, query: &PublishQuery) -> Result<PublishParameters, ServiceError> {
         let parse_time = |text| destroy_by::parse_future_time(text, self.log.now());
         let parse_period = |class| destroy_by::resolve_retention_class(&self.retention_classes, class);
+        let is_lifted = |limit: &&str| limit.eq_ignore_ascii_case("none");
+        let destroy_by = query.destroy_by.as_deref();
+        let retention = query.retention.as_deref();
+        let names = |word| split_at_commas(&query.to).any(|text| text.eq_ignore_ascii_case(word));
+        if query.only && names(ALL) {
+            return Err(ServiceError::usage_error("`--to all` lifts `--only`; give one of them"));
+        }
+
         Ok(PublishParameters {
             addressing: self.resolve_addressing(query)?,
+            lifts_recipients: names(ALL),
+            serves_constituents: names(CONSTITUENTS),
+            lifts_destroy_by: destroy_by.iter().chain(&retention).any(is_lifted),
             urgent: query.lane == Lane::Urgent,
             media_type: query.media_type.clone(),
-            destroy_by: query.destroy_by.as_deref().map(parse_time).transpose()?,
-            retain_s: query.retention.as_deref().map(parse_period).transpose()?,
+            destroy_by: destroy_by.filter(|time| !is_lifted(time)).map(parse_time).transpose()?,
+            retain_s: retention.filter(|class| !is_lifted(class)).map(parse_period).transpose()?,
             derived_from: query.derived_from.clone().map(Box::new),
             matchable: query.matchable,
             source: Some(query.source.as_deref().unwrap_or(OPERATORS).to_owned()),
@@ -236,6 +262,9 @@ impl Publisher {
         let snapshot = self.membership.snapshot();
         let mut addressing = Addressing { only: query.only, ..Addressing::default() };
         for text in split_at_commas(&query.to) {
+            if text.eq_ignore_ascii_case(ALL) || text.eq_ignore_ascii_case(CONSTITUENTS) {
+                continue;
+            }
             let hub = snapshot.roster.find(text).map_err(ServiceError::usage_error)?;
             addressing.to.insert(hub.id);
         }

@@ -105,7 +105,7 @@ pub(in crate::publish) fn build_object_leaves(
 
         // Attach our own copy to the RELEASE entry, which is the first. On failure, discard the keys made above,
         // which their recipients will now never get.
-        let own_copy = build_local_copy(service, object, &source, base_units.as_ref(), finish_index)
+        let own_copy = build_local_copy(service, planned, &source, base_units.as_ref(), finish_index)
             .inspect_err(|_| append.forget_granted_keys(service))?;
         if let Some(release) = append.leaves.first_mut() {
             release.object = Some(own_copy);
@@ -319,11 +319,12 @@ fn encode_release_audit(service: &Publisher, planned: &PlannedPublish) -> Result
 /// on another thread.
 fn build_local_copy(
     service: &Publisher,
-    object: &CtiObject,
+    planned: &PlannedPublish,
     source: &ViewSource<'_>,
     base_units: Option<&BaseUnits>,
     finish_index: impl FnOnce() -> Result<ObjectIndexData, StoreError>,
 ) -> Result<NewObject, PublishError> {
+    let object = &planned.parsed.object;
     let strictest = object.strictest_marking();
 
     // Choose the content and its publication metadata (`share`). An object made here is kept whole, and noted as
@@ -363,6 +364,7 @@ fn build_local_copy(
         data_key: None,
         observables: Vec::new(),
         retain_until: strictest.destroy_by,
+        terms: planned.terms_after_release().as_ref().map(codec::encode),
     };
     Ok(service.catalog.new_indexed_object(record, finish_index()?, payload, verified))
 }

@@ -15,7 +15,7 @@ use jiff::tz::TimeZone;
 use crate::catalog::ownership::{load_own_versions, load_release_table};
 use crate::config::RetentionPeriod;
 use crate::error::ServiceError;
-use crate::order::{PublishParameters, find_destruction_deadline};
+use crate::order::{PublishParameters, Terms, find_destruction_deadline};
 use crate::publish::{PublishError, Publisher};
 
 /// The seconds of a retention class: one that the configuration names, or a period such as `90d`.
@@ -45,16 +45,28 @@ pub(in crate::publish) fn parse_future_time(text: &str, now: UnixSeconds) -> Res
     time.map(UnixSeconds).ok_or_else(|| ServiceError::usage_error("the destroy-by time has passed already"))
 }
 
-/// Marks all units with the earliest destroy-by time from the request, the saved plan and the retention tags.
+/// Whether a document gives an object a destroy-by time or a retention class.
+pub(in crate::publish) fn states_own_limit(service: &Publisher, object: &CtiObject) -> Result<bool, PublishError> {
+    Ok(object.marking.destroy_by.is_some() || resolve_shortest_tagged_retention(service, object)?.is_some())
+}
+
+/// Marks all units with the earliest destroy-by time from the terms, the saved plan and the retention tags.
 pub(in crate::publish) fn apply_earliest_destroy_by(
     service: &Publisher,
     object: &mut CtiObject,
     parameters: &PublishParameters,
+    terms: &Terms,
 ) -> Result<(), PublishError> {
-    let period = resolve_shortest_tagged_retention(service, object)?.into_iter().chain(parameters.retain_s).min();
+    // The hub's own follow-ups do not restart a period.
+    let (time, retain_s) = match parameters.source {
+        Some(_) => (terms.destroy_by, terms.retain_s),
+        None => (parameters.destroy_by, parameters.retain_s),
+    };
+
+    let period = resolve_shortest_tagged_retention(service, object)?.into_iter().chain(retain_s).min();
     let by_class = period.map(|seconds| compute_retention_end(service, object, seconds)).transpose()?;
     let planned = parameters.amendments.get(&(object.uuid, object.version)).and_then(|amended| amended.destroy_by);
-    let destroy_by = [by_class, planned, parameters.destroy_by].into_iter().flatten().min();
+    let destroy_by = [by_class, planned, time].into_iter().flatten().min();
 
     if destroy_by.is_some_and(|time| object.marking.destroy_by.is_none_or(|stated| time < stated)) {
         let limit = Marking::stated(HandlingRules { destroy_by, pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) });

@@ -39,6 +39,8 @@ pub const EDITION_RENEWAL_S: u64 = 12 * 3_600;
 pub struct IntakeOptions {
     /// The TLP for objects that state none.
     pub label: Option<Tlp>,
+    /// The TLP that `[[share]]` gives them without `label`.
+    pub unlabelled: Option<Tlp>,
     /// The distribution level that replaces a narrower one.
     pub distribution: Option<u8>,
     /// Whether to mark the objects for private matching.
@@ -59,6 +61,7 @@ impl IntakeOptions {
                 [only] => Identity::Planned(only.table.object),
                 _ => Identity::Ask,
             },
+            unlabelled: None,
         }
     }
 }
@@ -153,7 +156,7 @@ fn normalise_and_amend(
         normalised.document = related::reassign_reused_uuids(service, normalised.document, &secret)?;
     }
 
-    let has_options = options.label.is_some()
+    let has_options = options.label.or(options.unlabelled).is_some()
         || options.distribution.is_some()
         || matches!(options.identity, Identity::Replaces(_) | Identity::Planned(_));
     if !has_options && !normalised.lacks_timestamp {
@@ -191,7 +194,14 @@ fn plan_and_record_event_amendment(
     amendments: &mut EventAmendments,
 ) -> Result<Amendment, PublishError> {
     // An option counts only for the events that it changes.
-    let label = options.label.filter(|label| event.takes_label(*label));
+    let mut label = options.label.filter(|label| event.takes_label(*label));
+    if let Some(standing) = options.unlabelled
+        && label.is_none()
+        && event.label == StatedLabel::Absent
+        && (standing > Tlp::Green || !service.has_named_recipients(&uuid)?)
+    {
+        label = Some(standing);
+    }
     let level = options.distribution.filter(|level| event.takes_distribution(*level));
     let requested = Overrides { label, distribution: event.distribution.zip(level), ..Overrides::default() };
     let is_overridden = requested != Overrides::default();

@@ -17,6 +17,7 @@ use crate::order::{PublishParameters, describe_misp_distribution};
 use crate::parallel;
 use crate::publish::intake::parsing::parse_and_mark;
 use crate::publish::intake::{destroy_by, marking, related};
+use crate::publish::terms::{ResolvedTerms, TermsResolver};
 use crate::publish::versions::followers::address_only_followers;
 use crate::publish::{Derivation, PlannedPublish, PublishError, Publisher, ReleaseObstacle, derived};
 use crate::review::quality::report::QualityFindings;
@@ -92,22 +93,14 @@ pub(in crate::publish) fn plan_objects(
     snapshot: &MembershipSnapshot,
     engine: &Engine,
     native: &[u8],
-    mut objects: Vec<ParsedObject>,
+    objects: Vec<ParsedObject>,
     parameters: &PublishParameters,
 ) -> Result<Vec<PlannedPublish>, PublishError> {
     let format = service.find_format(parameters.media_type.as_deref());
 
-    // These options become part of the markings, so they must be applied before policy decides.
-    for parsed in objects.iter_mut() {
-        destroy_by::apply_earliest_destroy_by(service, &mut parsed.object, parameters)?;
-    }
-    for parsed in objects.iter_mut().filter(|parsed| marking::is_matching_requested(&parsed.object, parameters)) {
-        marking::add_matching_purpose(&mut parsed.object)?;
-    }
-
-    let mut plans = plan_with_engine(service, snapshot, engine, objects, parameters)?;
+    let planner = Planner::new(service, snapshot, engine, parameters)?;
+    let mut plans = planner.plan_all(objects, parameters, Planner::mark_and_plan_object)?;
     if related::format_has_cross_document_dependencies(format) {
-        let planner = Planner::new(service, snapshot, engine, parameters)?;
         for planned in &mut plans {
             let quoted = related::find_quoted_documents(service, &planned.parsed.object)?;
             derived::attach_quoted_inputs(service, planned, quoted)?;
@@ -141,8 +134,9 @@ fn explain_and_flag_unreleased_plans(
         }
 
         let stated = find_stated_tlp(planned, &event);
-        let mut obstacle = find_obstacle_options_cannot_fix(planned)
-            .unwrap_or_else(|| explain_obstacle_with_remedies(planned, &event, parameters, stated));
+        let mut obstacle = find_inherited_obstacle(planned, parameters)
+            .or_else(|| find_obstacle_options_cannot_fix(planned))
+            .unwrap_or_else(|| explain_obstacle_with_remedies(planned, &event, stated));
         obstacle.stated = stated;
 
         let is_matchable = marking::is_matching_requested(&planned.parsed.object, parameters);
@@ -166,22 +160,7 @@ pub fn plan_already_marked_object(
 ) -> Result<Vec<PlannedPublish>, PublishError> {
     let snapshot = service.membership.snapshot();
     let engine = service.policy.engine_for_release(&snapshot)?;
-    plan_with_engine(service, &snapshot, &engine, vec![object], parameters)
-}
-
-fn plan_with_engine(
-    service: &Publisher,
-    snapshot: &MembershipSnapshot,
-    engine: &Engine,
-    objects: Vec<ParsedObject>,
-    parameters: &PublishParameters,
-) -> Result<Vec<PlannedPublish>, PublishError> {
-    let planner = Planner::new(service, snapshot, engine, parameters)?;
-    let planned = parallel::PUBLISH.map(objects, |parsed| planner.plan_object(parsed, parameters));
-    let mut plans = planned.into_iter().collect::<Result<Vec<PlannedPublish>, PublishError>>()?;
-    derived::attach_inputs(service, &mut plans, parameters.derived_from.as_deref())?;
-    plans.iter_mut().try_for_each(|planned| planner.add_input_sectors(planned, parameters))?;
-    Ok(plans)
+    Planner::new(service, &snapshot, &engine, parameters)?.plan_all(vec![object], parameters, Planner::plan_object)
 }
 
 pub(in crate::publish) struct Planner<'a> {
@@ -190,12 +169,13 @@ pub(in crate::publish) struct Planner<'a> {
     pub(in crate::publish) roster: RosterDigest,
     pub(in crate::publish) recipients: Vec<Recipient>,
     pub(in crate::publish) origin: ReleaseOrigin,
+    terms: TermsResolver<'a>,
 }
 
 impl<'a> Planner<'a> {
     pub(in crate::publish) fn new(
         service: &'a Publisher,
-        snapshot: &MembershipSnapshot,
+        snapshot: &'a MembershipSnapshot,
         engine: &'a Engine,
         parameters: &PublishParameters,
     ) -> Result<Self, PublishError> {
@@ -213,7 +193,40 @@ impl<'a> Planner<'a> {
             lane,
         };
         let recipients = list_possible_recipients(snapshot, &service.me);
-        Ok(Self { service, engine, roster: snapshot.roster.digest(), recipients, origin })
+        let terms = TermsResolver { service, snapshot, engine };
+        Ok(Self { service, engine, roster: snapshot.roster.digest(), recipients, origin, terms })
+    }
+
+    fn plan_all(
+        &self,
+        objects: Vec<ParsedObject>,
+        parameters: &PublishParameters,
+        plan: fn(&Self, ParsedObject, &PublishParameters) -> Result<PlannedPublish, PublishError>,
+    ) -> Result<Vec<PlannedPublish>, PublishError> {
+        let _prefetch = self.service.store.prefetch_records(objects.iter().map(|parsed| parsed.object.uuid));
+        let planned = parallel::PUBLISH.map(objects, |parsed| plan(self, parsed, parameters));
+        let mut plans = planned.into_iter().collect::<Result<Vec<PlannedPublish>, PublishError>>()?;
+        derived::attach_inputs(self.service, &mut plans, parameters.derived_from.as_deref())?;
+        plans.iter_mut().try_for_each(|planned| self.add_input_sectors(planned, parameters))?;
+        Ok(plans)
+    }
+
+    /// Like [`Self::plan_object`], for a new document. Some terms become part of its markings.
+    fn mark_and_plan_object(
+        &self,
+        mut parsed: ParsedObject,
+        parameters: &PublishParameters,
+    ) -> Result<PlannedPublish, PublishError> {
+        let mut resolved = self.terms.resolve(&parsed.object, parameters)?;
+        destroy_by::apply_earliest_destroy_by(self.service, &mut parsed.object, parameters, &resolved.terms)?;
+        if marking::is_matching_requested(&parsed.object, parameters) {
+            marking::add_matching_purpose(&mut parsed.object)?;
+        }
+
+        if parameters.source.is_none() {
+            resolved.bound_revision();
+        }
+        self.plan_under_terms(parsed, parameters, resolved, Sectors::default())
     }
 
     /// Lets policy decide which hub gets which parts of an object. The result, the plan, is returned together with
@@ -234,26 +247,32 @@ impl<'a> Planner<'a> {
     ) -> Result<(), PublishError> {
         let found = planned.plan.audit.victim_sectors();
         if found.union(planned.input_sectors) != found {
-            planned.plan = self.plan_release(&planned.parsed.object, parameters, planned.input_sectors)?;
+            let table = &planned.plan.audit;
+            let addressing = PublishParameters::from_release_audit(table, None).addressing;
+            let source = table.situation.object.source.clone();
+            let origin = ReleaseOrigin { source, sectors: planned.input_sectors, ..self.origin };
+            planned.plan = self.plan_release(&planned.parsed.object, parameters, &addressing, origin)?;
+            planned.is_kept =
+                planned.plan.releases_nothing() && planned.terms.iter().any(|terms| terms.reach.is_kept());
         }
         Ok(())
     }
 
-    /// Asks policy about an object that is about `sectors`, besides those that it names and those of the assets in it.
+    /// Asks policy about an object that is about the sectors in `origin`, besides those that it names and those of the assets in it.
     fn plan_release(
         &self,
         object: &CtiObject,
         parameters: &PublishParameters,
-        sectors: Sectors,
+        addressing: &Addressing,
+        mut origin: ReleaseOrigin,
     ) -> Result<ReleasePlan, PublishError> {
         let schema = self.service.catalog.formats.schema(&object.media_type);
-        let sectors = sectors.union(self.service.detectors().assets.find_sectors(schema, &object.units));
-        let origin = ReleaseOrigin { sectors, ..self.origin.clone() };
+        origin.sectors = origin.sectors.union(self.service.detectors().assets.find_sectors(schema, &object.units));
         let plan_for = |addressing: &Addressing| {
             plan_release_in(schema, self.engine, object, &self.recipients, addressing, &origin)
         };
 
-        let plan = plan_for(&parameters.addressing)?;
+        let plan = plan_for(addressing)?;
         match parameters.followers.as_ref().and_then(|followers| address_only_followers(&plan.audit, followers)) {
             Some(addressing) => Ok(plan_for(&addressing)?),
             None => Ok(plan),
@@ -263,11 +282,23 @@ impl<'a> Planner<'a> {
     /// Like [`Self::plan_object`], for a version whose earlier release was decided with `sectors`.
     pub(in crate::publish) fn plan_object_about(
         &self,
-        mut parsed: ParsedObject,
+        parsed: ParsedObject,
         parameters: &PublishParameters,
         sectors: Sectors,
     ) -> Result<PlannedPublish, PublishError> {
-        let plan = self.plan_release(&parsed.object, parameters, sectors)?;
+        let resolved = self.terms.resolve(&parsed.object, parameters)?;
+        self.plan_under_terms(parsed, parameters, resolved, sectors)
+    }
+
+    fn plan_under_terms(
+        &self,
+        mut parsed: ParsedObject,
+        parameters: &PublishParameters,
+        ResolvedTerms { addressing, terms, are_stored }: ResolvedTerms,
+        sectors: Sectors,
+    ) -> Result<PlannedPublish, PublishError> {
+        let origin = ReleaseOrigin { source: terms.source.clone(), sectors, ..self.origin };
+        let plan = self.plan_release(&parsed.object, parameters, &addressing, origin)?;
 
         // Carry over what the publisher's options changed, such as an added label, for the response and the audit
         // record.
@@ -276,6 +307,8 @@ impl<'a> Planner<'a> {
 
         Ok(PlannedPublish {
             roster: self.roster,
+            is_kept: plan.releases_nothing() && terms.reach.is_kept(),
+            terms: are_stored.then(|| Box::new(terms)),
             parsed,
             plan,
             overrides: amended.and_then(|amended| amended.overrides),
@@ -292,7 +325,6 @@ impl<'a> Planner<'a> {
             input_sectors: Sectors::default(),
             history: None,
             store_unreleased: false,
-            is_kept: false,
             earlier_holders: Vec::new(),
             has_unknown_holders: false,
             superseded: None,
@@ -349,6 +381,32 @@ fn find_stated_tlp(planned: &PlannedPublish, event: &IntakeSummary) -> Option<Tl
         StatedLabel::Tag(tlp) => Some(tlp),
         StatedLabel::Absent | StatedLabel::InText(_) => None,
     }
+}
+
+/// Finds a limit of the earlier version that keeps this one from every hub.
+fn find_inherited_obstacle(planned: &PlannedPublish, parameters: &PublishParameters) -> Option<ReleaseObstacle> {
+    let terms = planned.terms.as_deref()?;
+    if parameters.destroy_by.is_none() && terms.destroy_by.is_some_and(|time| time <= planned.plan.audit.situation.now)
+    {
+        let reason = "the destroy-by time of its earlier version has passed";
+        return Some(new_obstacle(reason, Some("cresset publish --destroy-by none FILE")));
+    }
+
+    // A label that is in doubt needs an answer first.
+    if parameters.states_recipients() || !terms.addressing.only || !planned.plan.unclear().is_empty() {
+        return None;
+    }
+    if terms.addressing.to.is_empty() && terms.addressing.groups.is_empty() {
+        return Some(new_obstacle("it was limited to this hub before", Some("cresset publish --to all FILE")));
+    }
+    let reason = "it is marked more strictly than anything that its recipients got before";
+    is_above_ceiling(planned).then(|| new_obstacle(reason, Some("cresset publish --to HUB FILE")))
+}
+
+/// Whether inherited or standing recipients do not count for an object.
+fn is_above_ceiling(planned: &PlannedPublish) -> bool {
+    let object = &planned.parsed.object;
+    planned.plan.audit.ceiling().is_some_and(|ceiling| !ceiling.covers(&(&object.marking).into(), object.kind))
 }
 
 /// Finds a reason for releasing nothing that the options `--label`, `--distribution` and `--to` would not remove.
@@ -423,11 +481,10 @@ impl Remedies {
 fn explain_obstacle_with_remedies(
     planned: &PlannedPublish,
     event: &IntakeSummary,
-    parameters: &PublishParameters,
     stated: Option<Tlp>,
 ) -> ReleaseObstacle {
     let marking = &planned.parsed.object.marking;
-    let is_addressed = has_eligible_recipients(parameters, stated);
+    let is_addressed = has_eligible_recipients(planned, stated);
     let needs_label = stated.is_none() && !is_addressed;
 
     // Would a label help?
@@ -473,10 +530,11 @@ fn explain_obstacle_with_remedies(
     }
 }
 
-/// Whether a request names hubs or groups. TLP:RED goes only to named hubs, so a group does not count for it.
-fn has_eligible_recipients(parameters: &PublishParameters, stated: Option<Tlp>) -> bool {
-    let addressing = &parameters.addressing;
-    !addressing.to.is_empty() || (!addressing.groups.is_empty() && stated != Some(Tlp::Red))
+/// Whether hubs or groups are addressed. TLP:RED goes only to named hubs, so a group does not count for it.
+fn has_eligible_recipients(planned: &PlannedPublish, stated: Option<Tlp>) -> bool {
+    let table = &planned.plan.audit;
+    let has_groups = !table.situation.addressed_groups.is_empty() && stated != Some(Tlp::Red);
+    (has_groups || !table.named.is_empty()) && !is_above_ceiling(planned)
 }
 
 /// The MISP distribution of an event, if that keeps it at this hub.

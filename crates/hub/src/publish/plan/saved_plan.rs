@@ -14,7 +14,7 @@ use super::planner::parse_and_plan;
 use crate::error::ServiceError;
 use crate::inputs::DerivationInputs;
 use crate::log::two_person::{CONSOLE_USER_BIT, SignInMethod};
-use crate::order::PublishParameters;
+use crate::order::{OPERATORS, PublishParameters};
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 
 /// A plan with its publisher and approvers.
@@ -41,6 +41,7 @@ pub(crate) fn build_plan_file(
     let objects = plans.iter().map(build_saved_object).collect::<Result<_, _>>()?;
     let mut file = PlanFile::new(service.me, service.log.now(), (roster.version(), roster.digest()), objects);
     file.media_type.clone_from(&parameters.media_type);
+    file.options = Some(codec::encode(&PublishParameters { derived_from: None, ..parameters.without_amendments() }));
 
     // Named inputs are the same for all objects. Inherited ones are looked up again.
     if parameters.derived_from.is_some()
@@ -69,9 +70,7 @@ pub fn replan_and_require_unchanged(
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
     let ApprovedPlan { file, publisher, approvers } = approved;
 
-    // Recover the parameters with which a plan was made.
-    let first = file.objects.first().ok_or(StalePlanError::Document)?;
-    let mut parameters = PublishParameters::from_release_audit(&first.table, first.overrides);
+    let mut parameters = read_stated_options(file)?;
     parameters.amendments = file
         .objects
         .iter()
@@ -98,6 +97,18 @@ pub fn replan_and_require_unchanged(
         };
     }
     Ok((plans, parameters))
+}
+
+/// The options with which a plan was made. Up to 0.5.0 nothing was inherited, so they are in its tables.
+fn read_stated_options(file: &PlanFile) -> Result<PublishParameters, PublishError> {
+    if let Some(options) = &file.options {
+        return minicbor::decode(options).map_err(|_| StalePlanError::Decisions.into());
+    }
+
+    let first = file.objects.first().ok_or(StalePlanError::Document)?;
+    let source = Some(OPERATORS.to_owned());
+    let stated = PublishParameters::from_release_audit(&first.table, None);
+    Ok(PublishParameters { source, lifts_recipients: true, lifts_destroy_by: true, ..stated })
 }
 
 /// Fails if the new plan for an object is not covered by the saved one and its approvals.
@@ -154,9 +165,21 @@ pub fn decode_approval(row: &[u8]) -> Option<PlanApproval> {
 }
 
 impl Publisher {
-    /// Reads a plan for execution, with its approvers.
-    pub fn load_approved_plan(&self, user: Option<u32>, file: &[u8]) -> Result<ApprovedPlan, ServiceError> {
+    /// Reads a plan for execution, with its approvers. `source` supplies the document; the operators if absent.
+    pub fn load_approved_plan(
+        &self,
+        user: Option<u32>,
+        source: Option<&str>,
+        file: &[u8],
+    ) -> Result<ApprovedPlan, ServiceError> {
         let file = self.decode_and_validate_plan(file)?;
+
+        // Anybody can edit the file, and so must not choose in it which rules apply.
+        if read_stated_options(&file)?.source.as_deref() != Some(source.unwrap_or(OPERATORS)) {
+            return Err(ServiceError::usage_error("that plan was made for a document from another source")
+                .with_hint("make a new one with `--dry-run --plan-out PLAN`"));
+        }
+
         let approvers = collect_approvers(&self.load_approvals(&file.digest())?);
         Ok(ApprovedPlan { file, publisher: user, approvers })
     }

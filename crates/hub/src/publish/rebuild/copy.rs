@@ -144,6 +144,7 @@ fn store_lost_version_placeholder(service: &Publisher, release: &LoggedRelease) 
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     })
 }
 

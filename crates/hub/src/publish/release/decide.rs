@@ -78,11 +78,14 @@ pub(in crate::publish) fn decide(
 }
 
 fn add_causes(service: &Publisher, planned: &mut PlannedPublish, submission: Submission<'_>) {
-    let audit = &planned.plan.audit;
-    if audit.check_approval().is_err() {
-        let rules = audit.second_person_rules(&service.policy.current_engine());
-        planned.causes.extend(rules.iter().map(|rule| Cause::SecondPerson(rule.id.clone())));
+    let engine = service.policy.current_engine();
+    let mut rules = Vec::new();
+    if planned.plan.audit.check_approval().is_err() {
+        rules = planned.plan.audit.second_person_rules(&engine);
+    } else if submission.parameters.source.is_some() {
+        rules = planned.list_unapproved_local_rules(&engine);
     }
+    planned.causes.extend(rules.iter().map(|rule| Cause::SecondPerson(rule.id.clone())));
 
     if !planned.plan.releases_nothing() {
         planned.causes.extend(submission.held_until.map(Cause::Hold));
@@ -254,6 +257,7 @@ pub(in crate::publish) fn build_entry(
         approval: planned.plan.audit.approval.clone(),
         digest: Some(object.native_digest),
         destroy_by: object.marking.destroy_by,
+        terms: planned.terms_after_release().map(Box::new),
         ..Waiting::new((object.uuid, object.version), order, service.log.now())
     }))
 }

@@ -356,9 +356,13 @@ pub(in crate::publish) fn submit_plans(
 
     for object in response.objects.iter().filter(|object| object.outcome != Outcome::Refused) {
         let Ok(uuid) = ObjectUuid::parse_hyphenated(&object.uuid) else { continue };
-        let leaves = object.hubs.iter().any(|hub| !hub.released.is_empty())
-            && (object.outcome != Outcome::Waiting || object.second_person.is_empty());
-        service.log.activity.record_write(if leaves { WriteAction::Published } else { WriteAction::Saved }, uuid);
+        let is_for_hubs = object.hubs.iter().any(|hub| !hub.released.is_empty());
+        let action = match object.outcome {
+            Outcome::Waiting if !is_for_hubs || !object.second_person.is_empty() => WriteAction::Saved,
+            _ if is_for_hubs => WriteAction::Published,
+            _ => WriteAction::Stored,
+        };
+        service.log.activity.record_write(action, uuid);
     }
     Ok(response)
 }

@@ -398,8 +398,10 @@ fn attach_approval(
         approval.roster == planned.roster && audit.plan_digest(&approval.roster, &approval.content) == approval.plan
     });
 
+    // An object may also wait before it is served here, which no decision in its table shows.
+    let was_asked = waiting.causes.iter().any(|cause| matches!(cause, Cause::SecondPerson(_)));
     if let Some(user) = approver
-        && audit.needs_second_person()
+        && (was_asked || audit.needs_second_person())
     {
         let saved = PlannedObject::new(&planned.plan, &planned.parsed.object.native_digest, random_bytes()?);
         let first = waiting.publisher.filter(|publisher| service.counts_as_person(*publisher)).unwrap_or(user);

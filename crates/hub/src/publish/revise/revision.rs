@@ -174,7 +174,7 @@ fn normalise_and_validate_revision(
     for amendment in amendments.values_mut() {
         amendment.warning = None;
     }
-    let mut parameters = PublishParameters { amendments, ..parameters };
+    let mut parameters = PublishParameters { amendments, predecessor: Some(*uuid), ..parameters };
 
     for planned in crate::publish::parse_and_plan(service, &document, &parameters)? {
         let next = &planned.parsed.object;

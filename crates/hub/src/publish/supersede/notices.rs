@@ -17,7 +17,7 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::own_log::PublishKey;
 
 use crate::catalog::ownership::{has_unknown_recipients, load_own_versions};
-use crate::order::PublishParameters;
+use crate::order::{PublishParameters, Reach, Terms};
 use crate::publish::versions::holders::{VersionHolders, group_by_newest_version};
 use crate::publish::{
     Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_already_marked_object,
@@ -95,10 +95,19 @@ pub(in crate::publish) fn plan_supersession(
 /// Whether a version is stored even without recipients. A later one is, so that this hub stops serving the earlier.
 fn needs_local_copy(planned: &PlannedPublish, newest: Option<&ObjectRecord>) -> bool {
     match newest {
-        Some(copy) if copy.object.version == planned.plan.version => copy.is_content_lost(),
+        Some(copy) if copy.object.version == planned.plan.version => {
+            copy.is_content_lost() || has_new_terms(planned, copy)
+        }
         Some(copy) => copy.object.version < planned.plan.version,
         None => planned.store_unreleased,
     }
+}
+
+/// Whether a version that no hub has gets other readers or recipients. Only a new copy records that, and tells readers who poll.
+fn has_new_terms(planned: &PlannedPublish, copy: &ObjectRecord) -> bool {
+    let (Some(stored), Some(new)) = (Terms::of(copy), planned.terms_after_release()) else { return false };
+    let is_restated = (&new.addressing, new.serves_constituents) != (&stored.addressing, stored.serves_constituents);
+    (stored.reach.is_kept() && !new.reach.is_kept()) || (stored.reach != Reach::Released && is_restated)
 }
 
 /// Makes sure that hubs which get nothing of a new version, say because it is now TLP:RED, stop serving the old

@@ -219,6 +219,14 @@ impl Account {
         }
     }
 
+    /// What `sharing.toml` calls the source of the objects that it supplies.
+    pub fn source(&self) -> String {
+        if self.id == AccountId::from_connector_name(&self.name) {
+            return self.name.replacen('/', ":", 1);
+        }
+        format!("account:{}", self.organisation.name)
+    }
+
     /// The account's identity for policy and the access log.
     pub fn principal(&self) -> Principal {
         let client = Client {

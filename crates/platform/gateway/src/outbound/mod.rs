@@ -29,8 +29,8 @@ pub use allow_list::{AllowList, deserialise_networks};
 pub use error::OutboundError;
 pub use ipnet::IpNet;
 pub use secret::{SecretError, read_secret};
-pub use settings::EgressSettings;
 pub(crate) use settings::pinned_tls_config;
+pub use settings::{EgressSettings, deserialise_label};
 pub use stream::{TlsEndpoint, TlsStream};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cresset_hub::publish::submit::parse_intake_options;
 use cresset_pinning::{PinningVerifier, key_exchange, system_ca_bundle_path};
+use cresset_protocol::object::marking::Tlp;
 use ipnet::IpNet;
 use rustls::client::WantsClientCert;
 use rustls::client::danger::ServerCertVerifier;
@@ -11,6 +13,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{CertificateError, ClientConfig, ConfigBuilder, Error};
+use serde::{Deserialize, Deserializer};
 
 use super::fallback::WithFallback;
 use super::{AllowList, OutboundError};
@@ -180,6 +183,51 @@ macro_rules! outbound_section {
             }
         }
     };
+}
+
+/// Like [`outbound_section!`], for a connector whose objects this hub publishes. Adds the keys that state their terms.
+#[macro_export]
+macro_rules! source_section {
+    ($(#[$attribute:meta])* $visibility:vis struct $name:ident { $($fields:tt)* } $($paths:tt)*) => {
+        $crate::outbound_section! {
+            $(#[$attribute])*
+            $visibility struct $name {
+                $($fields)*
+                /// The TLP of objects that state none.
+                #[serde(default, deserialize_with = "cresset_gateway::outbound::deserialise_label")]
+                $visibility label: Option<::cresset_protocol::object::marking::Tlp>,
+                /// Hubs to address.
+                #[serde(default)]
+                $visibility to: Vec<String>,
+                /// Sharing groups to address.
+                #[serde(default)]
+                $visibility groups: Vec<String>,
+                /// The retention class or period of each version.
+                $visibility retention: Option<String>,
+            }
+            $($paths)*
+        }
+
+        impl $name {
+            /// The terms that it states, if it is in the section of this name.
+            $visibility fn terms(&self, section: &str) -> ::cresset_hub::publish::request::PublishQuery {
+                ::cresset_hub::publish::request::PublishQuery {
+                    source: Some(format!("{section}:{}", self.name)),
+                    label: self.label.map(|label| label.label().to_owned()),
+                    to: Some(self.to.join(",")),
+                    group: Some(self.groups.join(",")),
+                    retention: self.retention.clone(),
+                    ..Default::default()
+                }
+            }
+        }
+    };
+}
+
+/// Reads the key `label` of a [`source_section!`].
+pub fn deserialise_label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Tlp>, D::Error> {
+    let options = parse_intake_options(Some(&String::deserialize(deserializer)?), None);
+    options.map(|options| options.label).map_err(serde::de::Error::custom)
 }
 
 #[cfg(test)]

@@ -78,6 +78,7 @@ fn with_object(n: u8, payload: NewPayload) -> ProcessedLeaf {
         data_key: None,
         observables: Vec::new(),
         retain_until: None,
+        terms: None,
     };
     let object = NewObject { record, payload, observables: vec!["192.0.2.1".into()] };
     ProcessedLeaf { object: Some(object), ..ProcessedLeaf::nothing(LOG, LeafIndex(n.into())) }

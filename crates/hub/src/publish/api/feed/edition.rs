@@ -150,7 +150,7 @@ impl Submission {
         if let PublishMode::Order(parameters) = &mut request.mode
             && let Some(inherited) = find_reusable_destroy_by(service, self.last.record.as_ref(), parameters)
         {
-            parameters.destroy_by = Some(parameters.destroy_by.unwrap_or(inherited).min(inherited));
+            parameters.amendments.values_mut().for_each(|amended| amended.destroy_by = Some(inherited));
         }
 
         service.check_may_publish()?;

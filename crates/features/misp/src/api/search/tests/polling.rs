@@ -193,7 +193,12 @@ async fn embargoes_labels_and_policy_are_changes() {
     let mut held = event(1, LONG_AGO, 0..2);
     let end = hub.now() + 3_600;
     held["Event"]["Tag"][1]["name"] = format!("cresset:not-before=\"{}\"", format_utc_time(end)).into();
-    hub.0.context.publisher.publish_from_gateway(held.to_string().into_bytes().into()).await.unwrap();
+    hub.0
+        .context
+        .publisher
+        .publish_from_gateway(held.to_string().into_bytes().into(), Default::default())
+        .await
+        .unwrap();
     hub.publish(&event(2, LONG_AGO, 2..5)).await;
     assert_eq!(clients.count_news(&hub).await, [1, 3]);
     hub.0.hub.pass(4_000);

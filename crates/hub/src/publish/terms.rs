@@ -1,0 +1,334 @@
+//! Decides the terms of each version: those that are stated, else those of the earlier version, else those of `[[share]]`.
+//!
+//! Leaving an option out never gives a hub more, and never lets an object live longer.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use cresset_federation::BRIDGE_ROLE;
+use cresset_policy::decision::Rule;
+use cresset_policy::sharing::{Destination, OPERATORS, Share};
+use cresset_policy::{Addressing, Ceiling, Engine, MarkingClass, ReleaseAudit};
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::membership::roster::HubEntry;
+use cresset_protocol::object::cti::{CtiObject, ObjectKind};
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
+use cresset_provenance::objects::ObjectRecord;
+
+use super::intake::{destroy_by, marking, related};
+use super::{PlannedPublish, PublishError, Publisher};
+use crate::catalog::ownership::{Recipients, has_named_recipients, load_own_versions, load_recipients};
+use crate::membership::MembershipSnapshot;
+use crate::order::{PublishParameters, Reach, Terms, find_destruction_deadline};
+
+/// Addressing never has to vouch for TLP:GREEN, which every hub gets unless `--only` is given.
+const LOWEST_CEILING: Ceiling = Ceiling { tlp: Tlp::Green, covers_unlabelled: false, covers_telemetry: false };
+
+/// The terms of one version, before policy decides on it.
+pub(super) struct ResolvedTerms {
+    /// Whom policy is asked about.
+    pub(super) addressing: Addressing,
+    /// Their reach is that of a version that goes to no hub.
+    pub(super) terms: Terms,
+    /// Whether they are stored with the version. Those that were only reconstructed are reconstructed again.
+    pub(super) are_stored: bool,
+}
+
+impl ResolvedTerms {
+    /// Sets the ceiling of a version that the hub has made itself, and in which it may have raised a label. Named hubs
+    /// follow that up to TLP:AMBER+STRICT, or to TLP:RED if a person has given them some.
+    pub(super) fn bound_revision(&mut self) {
+        let of_named = self.terms.addressing.ceiling.map(|got| Ceiling {
+            tlp: got.tlp.max(Tlp::AmberStrict),
+            covers_unlabelled: true,
+            covers_telemetry: true,
+        });
+        self.addressing.ceiling = self.addressing.ceiling.or(self.terms.planned_ceiling).or(of_named);
+    }
+}
+
+/// Resolves the terms of a request's objects, under one policy and roster.
+pub(super) struct TermsResolver<'a> {
+    pub(super) service: &'a Publisher,
+    pub(super) snapshot: &'a MembershipSnapshot,
+    pub(super) engine: &'a Engine,
+}
+
+impl TermsResolver<'_> {
+    pub(super) fn resolve(
+        &self,
+        object: &CtiObject,
+        parameters: &PublishParameters,
+    ) -> Result<ResolvedTerms, PublishError> {
+        let copies = load_own_versions(&self.service.catalog, &parameters.predecessor.unwrap_or(object.uuid))?;
+        let stored = copies.last().and_then(Terms::of);
+        let are_stored = stored.is_some();
+        let mut earlier = match stored {
+            Some(terms) => terms,
+            None => self.reconstruct(&copies, object, parameters)?,
+        };
+
+        // The hub's own follow-ups name their recipients exactly, and change no terms.
+        let Some(source) = &parameters.source else {
+            return Ok(ResolvedTerms { addressing: parameters.addressing.clone(), terms: earlier, are_stored });
+        };
+
+        if let Some(waiting) = load_waiting_terms(self.service, &object.uuid)? {
+            earlier = Terms { reach: earlier.reach, ..waiting };
+        }
+        let mut terms = inherit(earlier, parameters, source);
+
+        let mut addressing = terms.addressing.clone();
+        let mut serves_constituents = terms.serves_constituents;
+        if !terms.has_recipients() {
+            (addressing, serves_constituents) = self.address_by_shares(terms.source(), object);
+        } else if !parameters.states_recipients() {
+            addressing.to.retain(|hub| self.snapshot.roster.hub(hub).is_some());
+            addressing.ceiling = Some(cap_for_source(addressing.ceiling, source));
+        }
+        terms.planned_ceiling = addressing.ceiling;
+
+        if terms.reach != Reach::Released {
+            terms.reach = match serves_constituents || self.would_go_to_any_hub(object, &addressing) {
+                true => Reach::National,
+                false => self.choose_unshared_reach(terms.source(), object, parameters),
+            };
+        }
+        Ok(ResolvedTerms { addressing, terms, are_stored: true })
+    }
+
+    /// The terms of a version that has none stored, because an earlier release wrote it or a peer gave it back.
+    fn reconstruct(
+        &self,
+        copies: &[ObjectRecord],
+        object: &CtiObject,
+        parameters: &PublishParameters,
+    ) -> Result<Terms, PublishError> {
+        let Some(newest) = copies.last() else { return Ok(Terms::default()) };
+        let mut terms = Terms { reach: Reach::Released, ..Terms::default() };
+        terms.addressing.only = true;
+
+        for copy in copies.iter().filter(|copy| copy.object.version == newest.object.version) {
+            let tables = match load_recipients(&self.service.catalog, copy)? {
+                Recipients::Recorded(tables) => tables,
+                Recipients::Unknown(hubs) => {
+                    terms.addressing.only &= !self.list_active_peers().all(|hub| hubs.contains(&hub.id));
+                    terms.addressing.to.extend(hubs);
+                    terms.destroy_by = terms.destroy_by.or(copy.retain_until);
+                    continue;
+                }
+            };
+
+            for table in tables.iter().filter(|table| !table.is_history()) {
+                terms.addressing.to.extend(&table.named);
+                terms.addressing.groups.extend(&table.situation.addressed_groups);
+                terms.addressing.only &= table.situation.only;
+                terms.source.clone_from(&table.situation.object.source);
+                terms.destroy_by = find_destruction_deadline(table);
+                raise_ceiling(&mut terms.addressing, table);
+            }
+        }
+        if !terms.addressing.to.is_empty() || !terms.addressing.groups.is_empty() {
+            terms.planned_ceiling = terms.addressing.ceiling;
+        }
+
+        // The time may have come from a period or a tag, which each version states anew.
+        if parameters.retain_s.is_some() || destroy_by::states_own_limit(self.service, object)? {
+            terms.destroy_by = None;
+        }
+        Ok(terms)
+    }
+
+    /// The standing recipients of an object, and whether constituents are among them.
+    fn address_by_shares(&self, source: &str, object: &CtiObject) -> (Addressing, bool) {
+        let container = MarkingClass::from(&object.marking);
+        let mut addressing = Addressing::default();
+        let mut serves_constituents = false;
+
+        for share in list_shares(self.engine, source) {
+            let ceiling = Ceiling { tlp: share.up_to.unwrap_or(Tlp::Green), ..LOWEST_CEILING };
+            if !ceiling.covers(&container, object.kind) {
+                continue;
+            }
+            serves_constituents |= share.to.contains(&Destination::Constituents);
+
+            // A decision has one ceiling, so the lowest counts. A rule that addresses in vain must not lower it.
+            let named = self.address_destinations(&share.to);
+            if ceiling.tlp > Tlp::Green && named != Addressing::default() {
+                addressing.to.extend(named.to);
+                addressing.groups.extend(named.groups);
+                addressing.ceiling = addressing.ceiling.into_iter().chain([ceiling]).min_by_key(|ceiling| ceiling.tlp);
+            }
+        }
+        (addressing, serves_constituents)
+    }
+
+    /// The hubs and groups that a share names.
+    fn address_destinations(&self, destinations: &[Destination]) -> Addressing {
+        let mut addressing = Addressing::default();
+        for hub in self.list_active_peers() {
+            let is_bridge = hub.roles.contains(BRIDGE_ROLE);
+            if destinations.contains(&if is_bridge { Destination::Bridges } else { Destination::Country(hub.country) })
+            {
+                addressing.to.insert(hub.id);
+            }
+        }
+
+        // A name that two groups share stands for neither.
+        for destination in destinations {
+            let Destination::Group(name) = destination else { continue };
+            let named =
+                self.snapshot.groups.values().filter(|group| group.name == *name || group.id.to_string() == *name);
+            if let [group] = Vec::from_iter(named).as_slice() {
+                addressing.groups.insert(group.id);
+            }
+        }
+        addressing
+    }
+
+    /// Whether an object stays here only because this hub has no peer yet.
+    fn would_go_to_any_hub(&self, object: &CtiObject, addressing: &Addressing) -> bool {
+        let marking = &object.marking;
+        let is_open = marking.tlp <= Tlp::Green && marking.groups.is_none() && marking.held.is_none();
+        is_open && object.kind == ObjectKind::Intelligence && !addressing.only && self.list_active_peers().count() == 0
+    }
+
+    /// Who reads an object that nobody is given. Some entrances are there to store such objects, until a rule takes over.
+    fn choose_unshared_reach(&self, source: &str, object: &CtiObject, parameters: &PublishParameters) -> Reach {
+        let format = self.service.find_format(Some(&object.media_type));
+        let is_matchable = marking::is_matching_requested(object, parameters);
+        let is_meant_to_stay = parameters.keeps_readers
+            || is_matchable
+            || related::format_has_cross_document_dependencies(format)
+            || (format.waits_for_embargo() && object.marking.not_before > Some(self.service.log.now()));
+
+        if is_meant_to_stay && list_shares(self.engine, source).next().is_none() {
+            return Reach::National;
+        }
+        if is_matchable { Reach::KeptButMatched } else { Reach::Kept }
+    }
+
+    fn list_active_peers(&self) -> impl Iterator<Item = &HubEntry> {
+        self.snapshot.roster.active_hubs().filter(|hub| hub.id != self.service.me)
+    }
+}
+
+/// Completes the terms that a request states from those of the earlier version.
+fn inherit(earlier: Terms, parameters: &PublishParameters, source: &str) -> Terms {
+    let mut terms = earlier;
+    let is_person = source == OPERATORS;
+    let is_connector = !is_person && !source.starts_with("account:");
+
+    // An operator who changes another source's object does not take it out of that source's rules.
+    let is_on_behalf = is_person || parameters.predecessor.is_some();
+    if terms.source.is_none() || !is_on_behalf {
+        terms.source = Some(source.to_owned());
+    }
+
+    // A connector states its recipients with every version, so one that is gone from its section must get no more.
+    let is_restated = terms.is_from_configuration && is_connector && !is_on_behalf;
+    if parameters.lifts_recipients || is_restated {
+        terms.addressing = Addressing::default();
+        terms.serves_constituents = false;
+    }
+    if parameters.states_recipients() {
+        let only = parameters.addressing.only || terms.addressing.only;
+        terms.addressing = Addressing { only, ..parameters.addressing.clone() };
+        terms.serves_constituents = parameters.serves_constituents;
+        terms.is_from_configuration = is_connector && !only;
+    }
+
+    // A program's period does not lift a time that a person has set.
+    let states_limit = parameters.destroy_by.is_some() || parameters.retain_s.is_some();
+    if parameters.lifts_destroy_by || (is_person && states_limit) {
+        terms.destroy_by = None;
+        terms.retain_s = None;
+    }
+    terms.destroy_by = parameters.destroy_by.or(terms.destroy_by);
+    terms.retain_s = parameters.retain_s.or(terms.retain_s);
+    terms
+}
+
+/// The ceiling of inherited recipients. They get TLP:RED only from a person.
+fn cap_for_source(ceiling: Option<Ceiling>, source: &str) -> Ceiling {
+    let ceiling = ceiling.unwrap_or(LOWEST_CEILING);
+    if source == OPERATORS { ceiling } else { Ceiling { tlp: ceiling.tlp.min(Tlp::AmberStrict), ..ceiling } }
+}
+
+/// Raises the ceiling of `addressing` to what a release gives to the hubs that it addresses.
+fn raise_ceiling(addressing: &mut Addressing, table: &ReleaseAudit) {
+    let mut ceiling = addressing.ceiling.unwrap_or(LOWEST_CEILING);
+    for (position, hub) in table.recipients.iter().enumerate() {
+        if !addressing.to.contains(&hub.hub) && addressing.groups.is_disjoint(&hub.groups) {
+            continue;
+        }
+
+        for class in table.released_classes(position).into_iter().filter_map(|at| table.classes.get(at as usize)) {
+            ceiling.tlp = ceiling.tlp.max(class.tlp);
+            ceiling.covers_unlabelled |= class.tlp_is_default;
+            ceiling.covers_telemetry |= table.situation.object.kind != ObjectKind::Intelligence;
+        }
+    }
+    addressing.ceiling = Some(ceiling);
+}
+
+fn list_shares<'e>(engine: &'e Engine, source: &'e str) -> impl Iterator<Item = &'e Share> {
+    engine.sharing().shares.iter().filter(move |share| share.matches(source))
+}
+
+/// The terms of the newest version that is published and has not left.
+fn load_waiting_terms(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Terms>, StoreError> {
+    Ok(service.review.find_unsent(uuid)?.and_then(|(_, waiting)| Some(*waiting.terms?)))
+}
+
+impl Publisher {
+    /// The label that `[[share]]` gives to a request's unlabelled objects: the strictest, if several rules do.
+    pub fn find_standing_label(&self, parameters: &PublishParameters) -> Option<Tlp> {
+        let engine = self.policy.current_engine();
+        let label = list_shares(&engine, parameters.source.as_deref()?).filter_map(|share| share.unlabelled).max()?;
+
+        // An open label would send to every hub what is addressed to a few.
+        (label > Tlp::Green || !parameters.states_recipients()).then_some(label)
+    }
+
+    /// Whether a person has named recipients for an object, which its next version inherits.
+    pub fn has_named_recipients(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+        let stored = load_own_versions(&self.catalog, uuid)?.last().and_then(Terms::of);
+        match load_waiting_terms(self, uuid)?.or(stored) {
+            Some(terms) => Ok(terms.has_recipients() && !terms.is_from_configuration),
+            None => has_named_recipients(&self.catalog, uuid),
+        }
+    }
+}
+
+impl PlannedPublish {
+    /// The limits that ask for a second person before others than this hub's own people read a version that no hub gets.
+    pub(super) fn list_unapproved_local_rules(&self, engine: &Engine) -> Vec<Arc<Rule>> {
+        let table = &self.plan.audit;
+        let is_served = self.terms.as_ref().is_some_and(|terms| terms.reach != Reach::Kept);
+        let is_approved =
+            table.approval.iter().any(|approval| approval.approvers.iter().any(|by| by.user != approval.publisher));
+        if !self.plan.releases_nothing() || !is_served || is_approved {
+            return Vec::new();
+        }
+        engine.second_person_rules(&table.classes, &table.situation)
+    }
+
+    /// The terms that the next version inherits once this plan is executed.
+    pub(crate) fn terms_after_release(&self) -> Option<Terms> {
+        let mut terms = self.terms.as_deref()?.clone();
+        raise_ceiling(&mut terms.addressing, &self.plan.audit);
+
+        if !self.plan.releases_nothing() {
+            terms.reach = Reach::Released;
+        } else if self.is_kept && !self.causes.is_empty() {
+            // Nothing that its publisher asked for counts before it is approved.
+            terms.reach = Reach::Kept;
+            terms.serves_constituents = false;
+        }
+        Some(terms)
+    }
+}
