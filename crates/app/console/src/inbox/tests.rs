@@ -177,6 +177,27 @@ async fn another_hubs_case_is_listed_until_each_person_has_read_it() {
     assert_eq!((count(&first).await, count(&second).await), (0, 1));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_note_on_a_report_of_a_case_is_news_of_that_case() {
+    let bench = Bench::start().await;
+    let person = bench.person(&[]);
+    let form = CaseForm { title: "Heron".into(), label: "green".into(), to: vec!["AT".into()], ..CaseForm::default() };
+    let case = bench.receive(bench.theirs.draft_case(&form).unwrap()).await;
+    let event = serde_json::json!({ "Event": {
+        "uuid": "5f1c2d8e-0d3c-4a3d-9f5e-000000000001", "info": "Report", "timestamp": "1790000000", "distribution": "3",
+        "Tag": [{ "name": "tlp:green" }],
+    }});
+    let report = bench.receive(PublishDraft { document: event.to_string().into(), query: Default::default() }).await;
+    let addition = NoteForm { about: case.clone(), object: report.clone(), ..NoteForm::default() };
+    bench.receive(bench.theirs.draft_note(&bench.theirs.reader(&AlertAuthor::operator()), &addition).unwrap()).await;
+    person.get(&format!("/cases/{case}")).await;
+    assert_eq!(count(&person).await, 0);
+
+    bench.receive_addition(&report).await;
+    assert_eq!(count(&person).await, 1);
+    assert!(person.get("/inbox").await.text().contains("Estonia has added"));
+}
+
 /// One item while its version is 0. It counts how often it is listed.
 #[derive(Default)]
 struct Scripted {

@@ -3,10 +3,10 @@
 //! An entry that links an object is shown only if the reader may see that object.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_gateway::HubInfo;
-use cresset_hub::access::{AuthorisedView, ObjectHandle, Query, ReadGrant, Reader, VisibleObject};
+use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query, ReadGrant, Reader, VisibleObject};
 use cresset_hub::error::ServiceError;
 use cresset_interop::alert::tlp_label;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
@@ -100,6 +100,40 @@ pub(super) fn sort_and_trim_timeline(timeline: &mut Vec<TimelineEntry>) -> bool 
         })
     });
     true
+}
+
+/// The objects that one annotation event adds to a case.
+struct AddedObjects(Vec<ObjectUuid>);
+
+impl Memo for AddedObjects {
+    fn heap_bytes(&self) -> usize {
+        size_of_val(&*self.0)
+    }
+}
+
+/// The visible objects that a case's `annotations` add to it, except other cases. It reads no TLP:RED.
+pub(super) fn list_added_objects(
+    reader: &Reader<'_>,
+    case: &ObjectUuid,
+    annotations: &[VisibleObject],
+) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    let read_links = |opened: AuthorisedView| {
+        let event = rebuild_visible_misp_event(&opened)?;
+        let links = iter_elements_about(&event, "Relationship", case).take(ENTRIES_MAX);
+        Some(AddedObjects(links.filter_map(|link| parse_uuid_field(link, "related_object_uuid")).collect()))
+    };
+
+    let without_red = reader.without_red_or_authorship().for_internal_use();
+    let mut objects = BTreeSet::new();
+    for annotation in annotations {
+        let Some(added) = without_red.derive_cached(&annotation.handle, read_links)? else { continue };
+        for object in &added.0 {
+            if !is_case(object) && find_visible_object(reader, object)?.is_some() {
+                objects.insert(*object);
+            }
+        }
+    }
+    Ok(objects)
 }
 
 /// The visible annotation events that may be about an object.

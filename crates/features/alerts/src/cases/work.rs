@@ -10,7 +10,9 @@ use cresset_hub::error::ServiceError;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::object::marking::Tlp;
 
-use super::notes::{find_visible_object, find_visible_publisher_name, list_annotations, rebuild_visible_misp_event};
+use super::notes::{
+    find_visible_object, find_visible_publisher_name, list_added_objects, list_annotations, rebuild_visible_misp_event,
+};
 use crate::case_identity::{case_id_range, is_case};
 use crate::service::{AlertService, parse_optional_uuid};
 
@@ -54,9 +56,12 @@ impl WorkSource for CaseWork {
 }
 
 impl CaseWork {
-    /// What other hubs have recently stored of a case: the case itself, and additions.
+    /// What other hubs have recently stored of a case: the case itself, additions, and notes on its objects.
     fn list_news(&self, reader: &Reader<'_>, case: &VisibleObject) -> Result<Vec<VisibleObject>, ServiceError> {
         let mut entries = list_annotations(reader, &case.handle.object.uuid)?;
+        for object in list_added_objects(reader, &case.handle.object.uuid, &entries)? {
+            entries.extend(list_annotations(reader, &object)?);
+        }
         entries.push(VisibleObject { handle: case.handle.clone(), grant: case.grant.clone() });
 
         let oldest = self.0.now().saturating_sub(UNREAD_AGE_MAX_S);
