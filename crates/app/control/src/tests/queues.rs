@@ -591,6 +591,31 @@ async fn one_answer_settles_a_stix_marking_for_every_document() {
     assert_eq!(reached(&publish(3).await).len(), 2);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_releases_what_refers_to_a_misnamed_stix_marking() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let (time, marking) = ("2026-03-01T12:00:00.000Z", format!("marking-definition--{EVENT}"));
+    let bundle = serde_json::json!({ "type": "bundle", "id": "bundle--5f1c2d8e-0d3c-4a3d-9f5e-000000000001", "objects": [
+        {
+            "type": "marking-definition", "spec_version": "2.1", "id": marking, "created": time, "name": "TLP:AMBRE",
+            "definition_type": "tlp", "definition": { "tlp": "ambre" },
+        },
+        {
+            "type": "indicator", "spec_version": "2.1", "id": "indicator--5f1c2d8e-0d3c-4a3d-9f5e-000000000002",
+            "created": time, "modified": time, "valid_from": time, "object_marking_refs": [marking],
+            "pattern_type": "stix", "pattern": "[domain-name:value = 'host.example.org']",
+        },
+    ]});
+    let query = PublishQuery { media_type: Some("application/stix+json".into()), ..PublishQuery::default() };
+    hub.publishing.publish(ALICE, bundle.to_string().into_bytes(), query).await.unwrap();
+
+    let id = hub.reviews.list_cases().unwrap().cases[0].id;
+    let answer = serde_json::from_value(serde_json::json!({ "id": id, "reason": "asked them", "label": "green" }));
+    let answered = hub.reviews.answer_case(BOB, answer.unwrap()).await.unwrap().published.unwrap();
+    assert_eq!((reached(&answered.objects[0]).len(), hub.reviews.list_cases().unwrap().cases.len()), (2, 0));
+}
+
 /// Sends an edition of a feed, and returns how many of its values other hubs can block.
 async fn send_edition(node: &TestNode, list: &str, label: &str) -> usize {
     node.pass(5);
