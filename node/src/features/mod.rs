@@ -17,6 +17,7 @@ use cresset_console::{Console, ConsoleServices, OpenError, server};
 use cresset_constituents::ConcernService;
 use cresset_control::export::scheduled::ScheduledExport;
 use cresset_control::inbox::WorkQueue;
+use cresset_control::withdrawals::work_items::UnconfirmedDestructions;
 use cresset_control::status::conditions::HubConditions;
 use cresset_control::status::work_items::{AbsentHubs, FailingConnectors};
 use cresset_csaf::CsafGateway;
@@ -171,6 +172,7 @@ impl Features {
         // The inbox has the work of every feature, the hub's own decisions, absent hubs and failing connectors.
         let mut sources = Vec::from_iter(all.iter().flat_map(|feature| feature.clone().work_sources()));
         sources.push(build_decision_source(services, &node.control, &context, node.pending.clone()));
+        sources.push(Arc::new(UnconfirmedDestructions(node.control.withdrawals.clone())));
         sources.push(Arc::new(AbsentHubs(status.clone())));
         sources.push(Arc::new(FailingConnectors(status.clone())));
         let work = Arc::new(WorkQueue::new(&context, sources));

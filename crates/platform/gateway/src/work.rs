@@ -37,6 +37,8 @@ cresset_protocol::states! {
         Plan = "plan",
         /// A delayed release, which can still be undone.
         Hold = "hold",
+        /// Another hub's withdrawal, after which a person decides whether the copy is destroyed.
+        Withdrawal = "withdrawal",
         /// Another hub's private matching query, to approve.
         Query = "query",
         /// A hub that is not connected.

@@ -2,6 +2,7 @@
 
 pub mod commands;
 pub mod types;
+pub mod work_items;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -263,12 +264,18 @@ impl WithdrawalService {
         Ok(response)
     }
 
-    pub(super) fn count_backlog(&self) -> Result<WithdrawalBacklog, ServiceError> {
+    /// The withdrawn objects whose copy here is destroyed only if a person confirms it.
+    fn list_awaiting_confirmation(&self) -> Result<Vec<ReceivedWithdrawal>, ServiceError> {
         // The case of a destroyed copy counts among the kept envelopes.
         let cases = self.withdrawals.list_open_cases()?.into_iter().filter(|case| case.destroyed.is_none());
-        let open = self.merge_cases_by_object(cases)?;
+        let mut open = self.merge_cases_by_object(cases)?;
+        open.retain(|withdrawal| withdrawal.here.awaits_operator_confirmation());
+        Ok(open)
+    }
+
+    pub(super) fn count_backlog(&self) -> Result<WithdrawalBacklog, ServiceError> {
         let overdue = self.withdrawals.list_pending_records()?.iter().filter(|recall| self.is_overdue(recall)).count();
-        let awaiting = open.iter().filter(|withdrawal| withdrawal.here.awaits_operator_confirmation()).count();
+        let awaiting = self.list_awaiting_confirmation()?.len();
         let envelopes: u64 = self.withdrawals.count_kept_envelopes()?.values().sum();
         Ok(WithdrawalBacklog { awaiting_confirmation: awaiting as u64 + envelopes, overdue: overdue as u64 })
     }
