@@ -27,6 +27,8 @@ use self::browser::{Bench, OPERATOR};
 const FOUR_EYES: &str = r#"@id("four-eyes") @except("stricter") @words("TLP:GREEN leaves with a second person only") @obligation("second-person")
     permit (principal is Hub, action == Action::"oblige", resource) when { resource.tlp == "GREEN" };"#;
 
+const APPROVE: [(&str, &str); 2] = [("action", "approve"), ("reason", "checked")];
+
 fn uuid(number: u8) -> String {
     format!("5f1c2d8e-0d3c-4a3d-9f5e-0000000000{number:02x}")
 }
@@ -81,6 +83,18 @@ impl Bench {
         Some(ReleaseAudit::from_bytes(&part.audit).unwrap())
     }
 
+    /// Whether another hub got the current version of an object.
+    fn is_shared(&self, number: u8) -> bool {
+        let uuid = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
+        self.context.withdrawals.preview_withdrawal(&uuid).is_ok_and(|outcome| !outcome.hubs.is_empty())
+    }
+
+    /// The pages of the items in the waiting room, oldest first.
+    fn waiting(&self) -> Vec<String> {
+        let entries = self.context.publisher.review().list_waiting().unwrap();
+        entries.iter().map(|(number, _)| format!("/release/reviews/{}", number.0)).collect()
+    }
+
     fn red_reads(&self) -> usize {
         let records = self.context.access.read_access_log(0, 1_000).unwrap();
         records.into_iter().filter_map(|(_, record)| record).filter(|record| record.action == "read").count()
@@ -115,7 +129,7 @@ async fn hidden_objects_change_no_page() {
     assert_eq!(cleared.post("/withdrawals", &order).await.status, StatusCode::SEE_OTHER);
     let plan = cleared.submit("/release", &[("text", &event(7, "red", &[""]))]).await;
     assert_eq!(pages().await, before);
-    assert_eq!(cleared.get("/release").await.text().matches(r#"<a href="/release/"#).count(), 4);
+    assert_eq!(cleared.get("/inbox").await.text().matches(r#"<a href="/release/"#).count(), 3);
 
     for path in [&plan, &contribution] {
         assert_eq!(operator.get(path).await.status, StatusCode::NOT_FOUND);
@@ -138,7 +152,7 @@ async fn red_opens_only_on_request_and_into_the_reading_log() {
     bench.publish(event(1, "red", &[""]), 0).await;
     let object = format!("/objects/{}", uuid(1));
     let contribution = bench.contribute(2, "red");
-    for path in ["/search", "/release", &object, &format!("{object}?open=yes"), &format!("{contribution}?open=yes")] {
+    for path in ["/search", "/inbox", &object, &format!("{object}?open=yes"), &format!("{contribution}?open=yes")] {
         let page = person.get(path).await.text();
         assert!(page.contains("Opens on request") && !page.contains("Campaign") && !page.contains("host"), "{path}");
     }
@@ -162,13 +176,14 @@ async fn only_operators_act_and_auditors_see_the_log_alone() {
     let analyst = bench.person(&[]).await;
     bench.publish(event(1, "green", &[""]), 0).await;
     let plan = operator.submit("/release", &[("text", &event(2, "green", &[""]))]).await;
-    let digest = operator.digest(&plan).await;
-    let forms: [(&str, &[(&str, &str)]); 5] = [
+    let contribution = bench.contribute(3, "green");
+    let forms: [(&str, &[(&str, &str)]); 6] = [
         ("/release", &[("text", "192.0.2.1")]),
         ("/withdrawals", &[("object", &uuid(1)), ("class", "error"), ("reason", "no")]),
-        (&plan, &[("action", "release"), ("digest", &digest)]),
-        (&plan, &[("action", "approve"), ("digest", &digest)]),
+        (&plan, &[("action", "release")]),
         (&plan, &[("action", "reject")]),
+        (&contribution, &[("action", "approve"), ("reason", "yes")]),
+        ("/inbox", &[("action", "approve"), ("cause", "contribution"), ("up_to", "99"), ("reason", "yes")]),
     ];
     let auditor = bench.sign_in(AccountKind::Auditor, &[]).await;
     for (path, form) in forms {
@@ -180,7 +195,7 @@ async fn only_operators_act_and_auditors_see_the_log_alone() {
         "/search",
         &object,
         "/release",
-        &plan,
+        &contribution,
         "/withdrawals",
         "/consortium",
         "/health",
@@ -194,7 +209,7 @@ async fn only_operators_act_and_auditors_see_the_log_alone() {
         assert_eq!(auditor.get(path).await.status, StatusCode::FORBIDDEN, "{path}");
     }
     assert_eq!(operator.get("/log/access").await.status, StatusCode::FORBIDDEN);
-    assert!(bench.record(1).is_some() && bench.record(2).is_none());
+    assert!(bench.record(1).is_some() && bench.record(2).is_none() && bench.record(3).is_none());
 
     let leaf = auditor.get("/log?leaf=0").await.text();
     assert!(leaf.contains("No leaf is confirmed yet.") && leaf.contains("2 of 2"), "{leaf}");
@@ -226,31 +241,24 @@ async fn a_second_person_is_somebody_else_and_stands_in_the_record() {
     let first = bench.sign_in_by_link_of(1_001, AccountKind::Person, &[Publishes]).await;
     let second = bench.sign_in_by_link_of(1_002, AccountKind::Person, &[Publishes]).await;
     let contribution = bench.contribute(2, "green");
-    let file = first.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
-    for (number, plan) in [(1, file), (2, first.submit(&contribution, &[("action", "plan")]).await)] {
-        assert!(first.get(&plan).await.text().contains("TLP:GREEN leaves with a second person only"));
-        let digest = first.digest(&plan).await;
-        let [approve, release] = ["approve", "release"].map(|action| [("action", action), ("digest", &*digest)]);
-        assert!(first.post(&plan, &release).await.text().contains("nobody has approved it"));
-        assert!(first.post(&plan, &approve).await.text().contains("cannot approve your own plan"));
-        assert!(
-            second
-                .post(&plan, &[("action", "approve"), ("digest", "00")])
-                .await
-                .text()
-                .contains("does not match this plan")
-        );
-        assert_eq!(second.post(&plan, &approve).await.status, StatusCode::SEE_OTHER);
-        assert!(second.post(&plan, &release).await.text().contains("only the publisher"));
-        assert!(bench.record(number).is_none());
+    let plan = first.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
+    assert!(first.get(&plan).await.text().contains("TLP:GREEN leaves with a second person only"));
+    assert_eq!(second.get(&plan).await.status, StatusCode::NOT_FOUND);
+    assert!(first.follow(&plan, &[("action", "release")]).await.contains("second-person:four-eyes"));
+    assert!(first.follow(&contribution, &APPROVE).await.contains("1 waiting"));
 
-        assert!(first.follow(&plan, &release).await.contains("<b>Released</b>"));
+    for (number, item) in [1, 2].into_iter().zip(bench.waiting()) {
+        assert!(first.post(&item, &APPROVE).await.text().contains("cannot approve your own publish"));
+        assert!(!bench.is_shared(number));
+
+        assert!(second.follow(&item, &APPROVE).await.contains("1 shared"));
         let record = bench.record(number).unwrap();
         assert_eq!(record.check_approval(), Ok(()));
         let approval = record.approval.unwrap();
         assert_eq!((approval.publisher, approval.approvers[0].user), (1_001, 1_002));
-        assert_eq!(first.post(&plan, &release).await.status, StatusCode::NOT_FOUND);
+        assert_eq!(second.post(&item, &APPROVE).await.status, StatusCode::NOT_FOUND);
     }
+    assert!(bench.is_shared(1) && bench.is_shared(2));
     assert_eq!(first.get(&contribution).await.status, StatusCode::NOT_FOUND);
 }
 
@@ -262,19 +270,15 @@ async fn a_review_is_answered_held_undone_released_and_withdrawn() {
     control.publishing.publish(OPERATOR, event(1, "", &[""]).into_bytes(), PublishQuery::default()).await.unwrap();
     let case = format!("/release/reviews/{}", control.reviews.list_cases().unwrap().cases[0].id);
     assert!(operator.get(&case).await.text().contains("<h1>Campaign &#60;1&#62;</h1>"));
-    let unaddressed = operator.submit(&case, &[("action", "plan"), ("label", "amber")]).await;
-    assert!(operator.get(&unaddressed).await.text().contains("No hub would get anything"));
-    let terms = [("action", "plan"), ("label", "amber"), ("to", "LU"), ("hold", "300")];
-    let plan = operator.submit(&unaddressed, &terms).await;
-    assert!(operator.get(&plan).await.text().contains("<b>Luxembourg</b>"));
-    let hold = operator.submit(&plan, &[("action", "release"), ("digest", &operator.digest(&plan).await)]).await;
-    assert!(operator.get(&hold).await.text().contains("unless it is undone"));
-    assert_eq!(operator.post(&hold, &[("action", "reject")]).await.status, StatusCode::SEE_OTHER);
-    assert!(control.holds.list_holds().unwrap().holds.is_empty() && bench.record(1).is_none());
+    let answer = [("action", "answer"), ("answer", "label:amber"), ("to", "LU"), ("reason", "asked")];
+    assert!(operator.follow(&case, &answer).await.contains("1 shared"));
+    assert!(bench.is_shared(1) && bench.waiting().is_empty());
 
-    let plan = operator.submit(&case, &terms[..3]).await;
-    operator.post(&plan, &[("action", "release"), ("digest", &operator.digest(&plan).await)]).await;
-    assert!(bench.record(1).is_some() && control.reviews.list_cases().unwrap().cases.is_empty());
+    let plan = operator.submit("/release", &[("text", &event(2, "green", &[""])), ("hold", "300")]).await;
+    operator.submit(&plan, &[("action", "release")]).await;
+    let undo = [("action", "reject"), ("reason", "too early")];
+    assert!(operator.follow(&bench.waiting()[0], &undo).await.contains("1 rejected"));
+    assert!(control.holds.list_holds().unwrap().holds.is_empty() && !bench.is_shared(2));
 
     assert!(operator.post("/withdrawals", &[("object", "42")]).await.text().contains("Invalid UUID"));
     let incomplete = operator.post("/withdrawals", &[("object", &uuid(1)), ("reason", "wrong host")]).await;
@@ -291,12 +295,14 @@ async fn a_review_is_answered_held_undone_released_and_withdrawn() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_for_nobody_is_offered_only_if_it_replaces_one() {
+async fn a_file_for_nobody_is_kept_and_replaces_its_earlier_version() {
     let bench = Bench::start().await;
     let operator = bench.person(&[Publishes]).await;
     let amber = event(1, "amber", &[""]).replace("1790000000", "1790000100");
-    let idle = operator.submit("/release", &[("text", &amber)]).await;
-    assert!(!operator.get(&idle).await.text().contains(r#"value="release""#));
+    let idle = operator.submit("/release", &[("text", &event(2, "amber", &[""]))]).await;
+    assert!(operator.get(&idle).await.text().contains("No hub would get anything"));
+    assert!(operator.follow(&idle, &[("action", "release")]).await.contains("<b>Stored at this hub only</b>"));
+    assert!(bench.record(2).is_some() && !bench.is_shared(2));
 
     let green = event(1, "green", &[""]).into_bytes();
     bench.hub.node.control.publishing.publish(OPERATOR, green, PublishQuery::default()).await.unwrap();

@@ -48,6 +48,7 @@ const TESTS = [
   matching.aValueIsMatchedApprovedAndRevealed,
   casework.twoAnalystsGoFromAPastedTextThroughACaseToTheReport,
   casework.aPastedTextKeepsItsLabelAndItsVictims,
+  sharing.oneAnswerSettlesAGroup,
   // From here on Austria's policy demands a second person, which rules private matching out.
   sharing.aSecondPersonReleasesAndTheFirstWithdraws,
   objects.aValueIsSightedDownloadedAndItsCopyDestroyed,

@@ -28,7 +28,9 @@ export async function aValueIsSightedDownloadedAndItsCopyDestroyed({ browser, at
   assert.equal(download.suggestedFilename(), `TLP-GREEN_${uuid}.misp.json`);
   assert.equal(JSON.parse(await readFile(await download.path(), "utf8")).Event.info, title);
 
-  await ee.cresset("withdraw", uuid, "--class", "error", "--reason", "The updates are genuine");
+  await ee.cresset("withdraw", uuid, "--class", "legal-order", "--reason", "A court has ordered it");
+  await page.goto("/inbox");
+  await shows(page, /EE \S+ has withdrawn 1 object[^]*legal-order/);
   await page.goto("/withdrawals");
   await shows(page, new RegExp(title));
   await press(page, title, "link");
@@ -39,6 +41,8 @@ export async function aValueIsSightedDownloadedAndItsCopyDestroyed({ browser, at
   await press(page, "Destroy the copy");
   assert.match(await text(page), /copy is destroyed/);
   assert.doesNotMatch(await text(page), new RegExp(title));
+  await page.goto("/inbox");
+  assert.doesNotMatch(await text(page), /has withdrawn/);
   await close(page, onlooker);
 }
 

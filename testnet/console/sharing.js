@@ -22,6 +22,35 @@ export async function searchFindsADefangedValue({ browser, at }) {
   await close(page);
 }
 
+export async function oneAnswerSettlesAGroup({ browser, at, ee }) {
+  const submit = async (number) => {
+    const document = event(`Unlabelled report ${number}`, "green", [["domain", `host${number}.unlabelled.example`]]);
+    document.Event.Tag = [];
+    await assert.rejects(at.cresset("publish", await at.write(`unlabelled-${number}.json`, document)), { code: 3 });
+    return document.Event.uuid;
+  };
+  const early = [await submit(1), await submit(2)];
+  const page = await signIn(browser, at, "duty-officer");
+  await page.goto("/inbox");
+  assert.deepEqual(await inspect(page, "inbox-groups"), []);
+  await press(page, "Decide on 2 items", "link");
+  assert.deepEqual(await inspect(page, "inbox-group"), []);
+
+  // The button covers what the page has shown, and not what arrives meanwhile.
+  await submit(3);
+  await page.getByLabel("Answer").selectOption("It is TLP:GREEN");
+  await page.getByLabel("Reason").fill("Asked the author");
+  await press(page, "Answer 2 items");
+  assert.match(await text(page), /2 shared[^]*Unlabelled report 3/);
+  await Promise.all(early.map((uuid) => ee.receive(uuid)));
+
+  await press(page, "Decide on 1 item", "link");
+  await page.getByLabel("Reason").fill("Not ours to share");
+  await press(page, "Reject 1 item");
+  assert.match(await text(page), /1 rejected/);
+  await close(page);
+}
+
 export async function aSecondPersonReleasesAndTheFirstWithdraws({ browser, at, ee }) {
   await at.cresset("policy", "adopt", FOUR_EYES, "--reason", "two people for strict labels");
   const first = await signIn(browser, at, "duty-officer", BARE);
@@ -29,10 +58,6 @@ export async function aSecondPersonReleasesAndTheFirstWithdraws({ browser, at, e
   const second = await followSignInLink(browser, url, "team-lead", BARE);
   const onlooker = await signIn(browser, at, "team-lead");
   const look = async (name, url) => (await onlooker.goto(url)) && assert.deepEqual(await inspect(onlooker, name), []);
-  const confirm = async (page, action) => {
-    await page.getByLabel("I have read the plan").press("Space");
-    await press(page, action);
-  };
   const values = [["domain", "relay.ministry-mail.example"], ["text", HOSTILE[0]]];
   const document = event("Backdoor in a mail gateway", "amber+strict", values);
   const { uuid } = document.Event;
@@ -42,15 +67,20 @@ export async function aSecondPersonReleasesAndTheFirstWithdraws({ browser, at, e
   await first.getByLabel("Estonia").press("Space");
   await press(first, "Dry run");
   assert.match(await text(first), /A second person has to approve/);
-  assert.equal(await first.getByRole("button", { name: /^(Approve|Release)$/ }).count(), 0);
-  await look("release-plan", first.url());
+  await press(first, /^Release$/);
+  await assert.rejects(ee.cresset("show", uuid), "nothing leaves without an approval");
 
-  await second.goto("/inbox");
-  await press(second, "Backdoor in a mail gateway", "link");
-  await confirm(second, "Approve");
-  await assert.rejects(at.cresset("show", uuid), "an approval releases nothing");
-  await first.reload();
-  await confirm(first, "Release");
+  const approve = async (page) => {
+    await page.goto("/inbox");
+    await press(page, "Backdoor in a mail gateway", "link");
+    await page.getByLabel("Reason").fill("Checked with the ministry");
+    await press(page, "Approve");
+  };
+  await approve(first);
+  assert.match(await text(first), /cannot approve your own publish/i);
+  await look("waiting-item", first.url());
+  await approve(second);
+  assert.match(await text(second), /1 shared/);
   await ee.receive(uuid);
 
   const estonia = await signIn(browser, ee, "duty-officer", BARE);

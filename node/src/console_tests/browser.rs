@@ -197,6 +197,6 @@ impl Browser {
     }
 }
 
-fn between(text: &str, start: &str, end: char) -> String {
+pub(super) fn between(text: &str, start: &str, end: char) -> String {
     text.split_once(start).unwrap().1.split(end).next().unwrap().to_owned()
 }

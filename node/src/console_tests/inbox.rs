@@ -4,7 +4,10 @@ use axum::http::StatusCode;
 use cresset_gateway::fixture::TestPermission::{Cleared, Publishes};
 use serde_json::json;
 
-use super::browser::Bench;
+use super::browser::{Bench, OPERATOR, between};
+use super::{APPROVE, event};
+
+const ANSWER_GREEN: [(&str, &str); 3] = [("action", "answer"), ("answer", "label:green"), ("reason", "asked")];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unclear_label_is_listed_by_its_event_and_answered_by_a_cleared_operator() {
@@ -30,12 +33,11 @@ async fn an_unclear_label_is_listed_by_its_event_and_answered_by_a_cleared_opera
     let closed = cleared.get(&case).await;
     assert!(closed.status == StatusCode::OK && !closed.text().contains("held[.]example") && bench.red_reads() == 0);
     let opened = cleared.post(&case, &[("open", "yes")]).await.text();
-    assert!(opened.contains("held[.]example") && opened.contains("Meaning of the unclear label"), "{opened}");
+    assert!(opened.contains("held[.]example") && opened.contains("It is TLP:GREEN"), "{opened}");
     assert!(opened.contains("tlp:unclear") && !closed.text().contains("tlp:unclear"));
     assert_eq!(bench.red_reads(), 1);
 
-    let plan = cleared.submit(&case, &[("action", "plan"), ("signs", "green"), ("open", "yes")]).await;
-    cleared.post(&plan, &[("action", "release"), ("digest", &cleared.digest(&plan).await)]).await;
+    cleared.submit(&case, &ANSWER_GREEN).await;
     assert!(reviews.list_cases().unwrap().cases.is_empty());
     assert!(cleared.get("/inbox").await.text().contains("Nothing is waiting"));
 }
@@ -62,14 +64,69 @@ async fn several_unclear_labels_are_listed_and_take_no_answer_but_red() {
     assert!(!bench.person(&[Publishes]).await.get("/inbox").await.text().contains("Heron"));
 
     // The refusal quotes the tags, so it is a logged read even if the item was never opened.
-    let refused = cleared.post(&case, &[("action", "plan"), ("signs", "green")]).await.text();
+    let refused = cleared.post(&case, &ANSWER_GREEN).await.text();
     assert!(refused.contains("several labels cannot be read"), "{refused}");
     assert_eq!((reviews.list_cases().unwrap().cases.len(), bench.red_reads()), (1, 1));
 
-    let opened = cleared.post(&case, &[("open", "yes")]).await.text();
-    let (_, rest) = opened.split_once(r#"name="signs""#).unwrap();
-    let (options, _) = rest.split_once("</select>").unwrap();
-    assert!(options.contains("TLP:RED") && !options.contains("TLP:AMBER"), "{options}");
+    cleared.submit(&case, &[("action", "answer"), ("answer", "label:red"), ("reason", "asked")]).await;
+    assert!(bench.waiting().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_answer_settles_what_the_person_sees_of_a_group_up_to_its_number() {
+    let bench = Bench::start().await;
+    let person = bench.person(&[Publishes]).await;
+    let publish = async |document: String| {
+        bench.hub.node.control.publishing.publish(OPERATOR, document.into(), Default::default()).await.unwrap();
+    };
+    for document in [event(1, "", &[""]), event(2, "", &["", "red"]), event(3, "", &[""])] {
+        publish(document).await;
+    }
+
+    let inbox = person.get("/inbox").await.text();
+    assert!(inbox.contains("Decide on 2 items"), "{inbox}");
+    let address = format!("/inbox?cause={}", between(&inbox, "/inbox?cause=", '"'));
+    let group = person.get(&address).await.text();
+    let [cause, up_to] = ["cause", "up_to"].map(|name| between(&group, &format!(r#"name="{name}" value=""#), '"'));
+
+    publish(event(4, "", &[""])).await;
+    let form = [&ANSWER_GREEN[..], &[("cause", &*cause), ("up_to", &*up_to)]].concat();
+    assert!(person.follow(&address, &form).await.contains("<b>2 shared</b>"));
+    assert_eq!([1, 2, 3, 4].map(|number| bench.is_shared(number)), [true, false, true, false]);
+    assert_eq!(bench.waiting().len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_failure_does_not_stop_a_group() {
+    let bench = Bench::start().await;
+    let person = bench.person(&[Publishes]).await;
+    bench.publish(event(1, "green", &[""]), 0).await;
+    let taken = bench.contribute(1, "green");
+    bench.contribute(2, "green");
+
+    let form = [&APPROVE[..], &[("cause", "contribution"), ("up_to", "99")]].concat();
+    let result = person.follow("/inbox", &form).await;
+    assert!(result.contains("<b>1 refused, 1 shared</b>") && result.contains(&taken), "{result}");
+    assert!(bench.is_shared(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_with_an_unreadable_label_or_a_restricting_comment_opens_a_review() {
+    let bench = Bench::start().await;
+    let (author, cleared) = (bench.person(&[Publishes]).await, bench.person(&[Publishes, Cleared]).await);
+    let commented =
+        event(2, "green", &[""]).replace(r#""type":"domain""#, r#""type":"domain","comment":"do not share""#);
+
+    for (number, document, answer) in [(1, event(1, "ambre", &[""]), "label:green"), (2, commented, "false-alarm:")] {
+        let plan = author.submit("/release", &[("text", &document)]).await;
+        author.submit(&plan, &[("action", "release")]).await;
+        let item = bench.waiting().remove(0);
+        assert!(cleared.get("/inbox").await.text().contains(&item));
+        assert!(cleared.post(&item, &[("open", "yes")]).await.text().contains(&format!("host{number}-0[.]example")));
+
+        cleared.submit(&item, &[("action", "answer"), ("answer", answer), ("reason", "asked")]).await;
+        assert!(bench.is_shared(number) && bench.waiting().is_empty());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,10 +158,7 @@ mod slow {
                 "distribution": "3", "Attribute": [{ "type": "domain", "value": "unlabelled.example.org" }],
             }});
             let publishing = &bench.hub.node.control.publishing;
-            publishing
-                .publish(crate::console_tests::OPERATOR, event.to_string().into(), Default::default())
-                .await
-                .unwrap();
+            publishing.publish(OPERATOR, event.to_string().into(), Default::default()).await.unwrap();
         }
         assert_eq!(bench.hub.node.control.reviews.list_cases().unwrap().cases.len(), WAITING);
 

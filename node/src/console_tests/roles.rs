@@ -7,9 +7,17 @@ use cresset_hub::config::SecondPersonRule;
 use cresset_hub::publish::response::EncodedPlanFile;
 use data_encoding::BASE64;
 
+use super::browser::Browser;
 use super::*;
 
 const UNCOUNTED: &str = "only people who signed in by OIDC or certificate";
+
+/// Releases a file that then waits, and returns the page of its item.
+async fn upload(bench: &Bench, person: &Browser) -> String {
+    let plan = person.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
+    person.submit(&plan, &[("action", "release")]).await;
+    bench.waiting().remove(0)
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_grants_and_revokes_the_alert_role() {
@@ -38,21 +46,18 @@ async fn links_and_unix_users_can_be_kept_from_counting_as_a_second_person() {
     let linked = bench.person(&[Publishes]).await;
     let first = bench.certified().await;
     let second = bench.certified().await;
-    let plan = linked.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
-    let digest = linked.digest(&plan).await;
-    let [approve, release] = ["approve", "release"].map(|action| [("action", action), ("digest", &*digest)]);
-    assert!(linked.get(&plan).await.text().contains("You signed in by a link"));
-    assert!(bench.person(&[Publishes]).await.post(&plan, &approve).await.text().contains(UNCOUNTED));
-    assert!(first.post(&plan, &release).await.text().contains("nobody has approved it"));
-    second.submit(&plan, &approve).await;
-    assert!(linked.post(&plan, &release).await.text().contains(UNCOUNTED));
+    let item = upload(&bench, &linked).await;
+    assert!(bench.person(&[Publishes]).await.post(&item, &APPROVE).await.text().contains(UNCOUNTED));
 
+    // The uploader does not count, so two more people are needed.
+    assert!(first.follow(&item, &APPROVE).await.contains("1 waiting"));
+    let item = bench.waiting().remove(0);
     let admin = AccountAdmin::new(bench.context.accounts.clone(), bench.context.hub.clone());
-    admin.apply_and_log_account_change(1_001, AccountRequest::Disable { account: second.account.to_string() }).unwrap();
-    assert!(first.post(&plan, &release).await.text().contains("disabled or removed"));
-    admin.apply_and_log_account_change(1_001, AccountRequest::Enable { account: second.account.to_string() }).unwrap();
-    assert!(bench.record(1).is_none());
-    assert!(first.follow(&plan, &release).await.contains("<b>Released</b>"));
+    admin.apply_and_log_account_change(1_001, AccountRequest::Disable { account: first.account.to_string() }).unwrap();
+    assert!(second.post(&item, &APPROVE).await.text().contains("disabled or removed"));
+    admin.apply_and_log_account_change(1_001, AccountRequest::Enable { account: first.account.to_string() }).unwrap();
+    assert!(!bench.is_shared(1));
+    assert!(second.follow(&item, &APPROVE).await.contains("1 shared"));
 
     // Unix users neither approve a plan nor lift the rule.
     let control = &bench.hub.node.control;
@@ -76,15 +81,11 @@ async fn two_people_who_signed_in_by_oidc_count_as_two() {
     bench.require_second_person().await;
     let first = bench.by_oidc("analyst-1").await;
     let second = bench.by_oidc("analyst-2").await;
-    let plan = first.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
-    let digest = first.digest(&plan).await;
-    let [approve, release] = ["approve", "release"].map(|action| [("action", action), ("digest", &*digest)]);
-    assert!(first.post(&plan, &approve).await.text().contains("cannot approve your own plan"));
-    assert!(bench.person(&[Publishes]).await.post(&plan, &approve).await.text().contains(UNCOUNTED));
-    assert!(first.post(&plan, &release).await.text().contains("nobody has approved it"));
+    let item = upload(&bench, &first).await;
+    assert!(first.post(&item, &APPROVE).await.text().contains("cannot approve your own publish"));
+    assert!(bench.person(&[Publishes]).await.post(&item, &APPROVE).await.text().contains(UNCOUNTED));
 
-    second.submit(&plan, &approve).await;
-    assert!(first.follow(&plan, &release).await.contains("<b>Released</b>"));
+    assert!(second.follow(&item, &APPROVE).await.contains("1 shared"));
     let approval = bench.record(1).unwrap().approval.unwrap();
     assert_eq!((approval.publisher, approval.approvers[0].user), (first.user, second.user));
 }
@@ -114,7 +115,7 @@ async fn an_approver_sees_what_a_submission_would_replace() {
 
     bench.publish(bundle(1, "2026-03-01T12:00:00.000Z"), 0).await;
     let text = page().await;
-    assert!(text.contains("would replace") && text.contains(ID) && text.contains("It cannot be released"));
+    assert!(text.contains("would replace") && text.contains(ID) && text.contains("It cannot be approved"));
     let shown = node.control.submissions.load_contribution(&bench.context.accounts, number).unwrap();
     let replaced = json!([{ "id": ID, "object": uuid(1), "owner": "this hub's operators", "foreign": true }]);
     assert_eq!((shown.summary.taken, json!(shown.replaces)), (true, replaced));
@@ -135,14 +136,9 @@ async fn two_links_of_one_operator_are_one_person() {
     bench.require_second_person().await;
     let first = bench.person(&[Publishes]).await;
     let second = bench.person(&[Publishes]).await;
-    let plan = first.submit("/release", &[("text", &event(1, "green", &[""]))]).await;
-    let digest = first.digest(&plan).await;
-    let [approve, release] = ["approve", "release"].map(|action| [("action", action), ("digest", &*digest)]);
+    let item = upload(&bench, &first).await;
 
-    second.submit(&plan, &approve).await;
-    assert!(first.get(&plan).await.text().contains("count as one person"));
-    assert!(first.post(&plan, &release).await.text().contains("only the publisher"));
-    assert!(bench.record(1).is_none());
-
-    assert!(bench.certified().await.follow(&plan, &release).await.contains("<b>Released</b>"));
+    assert!(second.post(&item, &APPROVE).await.text().contains("count as one person"));
+    assert!(!bench.is_shared(1));
+    assert!(bench.certified().await.follow(&item, &APPROVE).await.contains("1 shared"));
 }

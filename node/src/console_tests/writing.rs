@@ -188,7 +188,7 @@ async fn the_options_of_a_plan_survive_edit_and_its_text_survives_undo() {
     let held = author.submit(&plan, &press).await;
     assert_eq!(author.submit(&plan, &press).await, held);
     assert!(!author.get(&address).await.text().contains("Corrected"));
-    assert!(author.follow(&held, &[("action", "reject")]).await.contains(r#"value="Corrected""#));
+    assert!(author.follow(&held, &[("action", "reject"), ("reason", "undone")]).await.contains(r#"value="Corrected""#));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,14 +12,14 @@ use cresset_analysis::exploited::ExploitedGateway;
 use cresset_analysis::reference::ReferenceGateway;
 use cresset_analysis::saved::SavedSearches;
 use cresset_attachments::AttachmentRoutes;
-use cresset_console::operations::{OperatorServices, build_decision_source};
+use cresset_console::operations::OperatorServices;
 use cresset_console::{Console, ConsoleServices, OpenError, server};
 use cresset_constituents::ConcernService;
 use cresset_control::export::scheduled::ScheduledExport;
-use cresset_control::inbox::WorkQueue;
-use cresset_control::withdrawals::work_items::UnconfirmedDestructions;
+use cresset_control::inbox::{WaitingRoom, WorkQueue};
 use cresset_control::status::conditions::HubConditions;
 use cresset_control::status::work_items::{AbsentHubs, FailingConnectors};
+use cresset_control::withdrawals::work_items::UnconfirmedDestructions;
 use cresset_csaf::CsafGateway;
 use cresset_feeds::{BlockLists, FeedsGateway};
 use cresset_gateway::accounts::Accounts;
@@ -59,6 +59,7 @@ pub(crate) struct Features {
     pub(crate) misp: Arc<MispGateway>,
     pub(crate) block_lists: Arc<BlockLists>,
     alerts: Arc<AlertService>,
+    room: Arc<WaitingRoom>,
     pub(crate) work: Arc<WorkQueue>,
     reports: Arc<ReportService>,
     notifier: Arc<Notifier>,
@@ -169,9 +170,11 @@ impl Features {
             all.push(Arc::new(export));
         }
 
-        // The inbox has the work of every feature, the hub's own decisions, absent hubs and failing connectors.
+        let room = Arc::new(WaitingRoom::new(&context, &node.control));
+        all.push(room.clone());
+
+        // The inbox has the work of every feature, unconfirmed withdrawals, absent hubs and failing connectors.
         let mut sources = Vec::from_iter(all.iter().flat_map(|feature| feature.clone().work_sources()));
-        sources.push(build_decision_source(services, &node.control, &context, node.pending.clone()));
         sources.push(Arc::new(UnconfirmedDestructions(node.control.withdrawals.clone())));
         sources.push(Arc::new(AbsentHubs(status.clone())));
         sources.push(Arc::new(FailingConnectors(status.clone())));
@@ -179,7 +182,7 @@ impl Features {
         data.push(work.store.clone());
         all.push(work.clone());
 
-        Ok(Self { context, all, data, misp, block_lists, alerts, work, reports, notifier })
+        Ok(Self { context, all, data, misp, block_lists, alerts, room, work, reports, notifier })
     }
 
     pub(crate) fn build_router(&self, tokens: Option<TokenVerifier>) -> Router {
@@ -230,8 +233,9 @@ impl Features {
 
     pub(crate) fn build_console_services(&self, node: &Node) -> ConsoleServices {
         let block_lists = self.block_lists.clone();
+        let (pending, room) = (node.pending.clone(), self.room.clone());
         let operations =
-            OperatorServices::new(&node.services, &node.control, &self.context, block_lists, node.pending.clone());
+            OperatorServices::new(&node.services, &node.control, &self.context, block_lists, pending, room);
         ConsoleServices {
             features: self.all.clone(),
             alerts: self.alerts.clone(),

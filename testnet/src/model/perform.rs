@@ -187,14 +187,11 @@ impl Performer<'_> {
         self.confirm_publication_in_console(&plan_path)
     }
 
-    /// Opens a plan in the console, and releases it under the digest that the page shows.
+    /// Opens a plan in the console, and releases it.
     fn confirm_publication_in_console(&self, plan_path: &str) -> Result<()> {
         let (_, plan) = self.submit_form(plan_path, &[("open", "yes")])?;
         ensure!(plan.contains(r#"name="action" value="release""#), "the plan has no Release button");
-        self.submit_form(
-            plan_path,
-            &[("open", "yes"), ("action", "release"), ("digest", find_input_value(&plan, "digest")?)],
-        )?;
+        self.submit_form(plan_path, &[("action", "release")])?;
         Ok(())
     }
 

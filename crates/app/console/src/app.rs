@@ -141,7 +141,8 @@ impl Console {
                 .merge(release::routes(operations))
                 .merge(writing::routes(services.alerts.clone(), operations))
                 .merge(operate::routes(operations))
-                .layer(Extension(planner));
+                .layer(Extension(planner))
+                .layer(Extension(operations.room.clone()));
         }
         if let Some(attachments) = &services.attachments {
             pages = pages.layer(Extension(attachments.clone()));

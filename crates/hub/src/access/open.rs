@@ -57,7 +57,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_interop::attachment::without_key;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::view::VerifiedView;
@@ -255,6 +255,14 @@ impl Reader<'_> {
     pub fn decide_draft_access(&self, handle: &ObjectHandle, whole: &VerifiedView) -> Option<ReadGrant> {
         let profile = self.access.build_and_cache_draft_profile(handle, whole)?;
         self.decide_visibility(handle, profile, Some(whole)).ok()?.grant()
+    }
+
+    /// Whether the principal may open all of an object with this [outline](CatalogSummary::into_outline), were it published now.
+    pub fn may_open_all_of(&self, outline: &CatalogSummary) -> Result<bool, StoreError> {
+        let handle = self.access.draft_handle(ObjectUuid([0; 16]), ObjectVersion(0), 0, self.access.log.now());
+        let profile = self.access.new_profile(&handle, outline.clone())?;
+        let grant = self.with_red().decide_visibility(&handle, profile, None)?.grant();
+        Ok(grant.is_some_and(|grant| grant.shows_all_unchanged()))
     }
 
     /// [`Self::open_draft`] for a part of a draft that has the profile `whole`. Memoise nothing under its grant.

@@ -10,7 +10,7 @@ use cresset_interop::stix::markings_may_state_pap_amber;
 use cresset_policy::MarkingClass;
 use cresset_policy::detectors::{DETECTORS_VERSION, Detectors, Victims, stated_kind_in};
 use cresset_protocol::object::cti::{ObjectKind, Unit, UnitKind};
-use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Marking, Pap, Tlp};
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::sector::Sectors;
@@ -230,7 +230,7 @@ impl TagCollector {
 
 impl CatalogSummary {
     /// Summarises an object. `None` if its top-level (container) unit is missing.
-    pub(crate) fn from_units(units: &Units, schema: &dyn Schema) -> Option<Self> {
+    pub fn from_units(units: &Units, schema: &dyn Schema) -> Option<Self> {
         Self::from_units_about(units, schema, Sectors::default())
     }
 
@@ -270,6 +270,18 @@ impl CatalogSummary {
             authorship: Some(authorship),
             may_state_pap_amber: Some(names_pap_amber || markings_may_state_pap_amber(units)),
         })
+    }
+
+    /// Reduces it to what decides who may see the object while it waits. Policy shows a part with an unclear label to nobody until
+    /// a person has looked, so such a part counts as TLP:RED, the strictest answer that they could give.
+    pub fn into_outline(mut self) -> Self {
+        for class in &mut self.classes {
+            if matches!(class.held, Some(HeldReason::UnknownLabel | HeldReason::LookAlikeLabel)) {
+                class.held = None;
+                class.tlp = Tlp::Red;
+            }
+        }
+        Self { title: String::new(), source_name: String::new(), tags: Vec::new(), authorship: None, ..self }
     }
 
     /// Whether the version is an edition of a named feed.

@@ -142,12 +142,6 @@ impl PublishedObject {
     pub(crate) fn into_refused(self, error: &impl ToString) -> Self {
         Self { outcome: Outcome::Refused, refused: Some(error.to_string()), queued: Vec::new(), ..self }
     }
-
-    /// Whether publishing the object of this dry run would release or store anything.
-    pub fn would_release_or_store(&self) -> bool {
-        self.hubs.iter().any(|hub| !hub.released.is_empty())
-            || self.not_released.as_ref().is_some_and(|why| why.kept_here)
-    }
 }
 
 /// How an edition of a feed differs from the one that the hub serves, in the values that other hubs can block.

@@ -11,6 +11,7 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
 
+use crate::catalog::CatalogSummary;
 use crate::order::{EventAmendment, PublishParameters, Terms};
 use crate::text::format_utc_time;
 
@@ -75,6 +76,9 @@ pub struct Waiting {
     /// What it has inherited, and what its successor inherits.
     #[n(20)]
     pub(crate) terms: Option<Box<Terms>>,
+    /// Decides who may see it, so that a list opens no document. Releases up to 0.5.0 did not record it.
+    #[n(30)]
+    pub outline: Option<CatalogSummary>,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -209,6 +213,7 @@ impl Waiting {
             floor: None,
             is_stored: false,
             terms: None,
+            outline: None,
         }
     }
 

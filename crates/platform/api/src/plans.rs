@@ -106,20 +106,10 @@ impl PlanApprovalService {
         })
     }
 
-    /// Records a Unix user's approval.
+    /// Records a Unix user's approval. The document is required, so that nobody approves content unseen.
     pub fn approve_plan(&self, caller: Caller, query: PlanQuery, body: &[u8]) -> Result<PlanResponse, ServiceError> {
-        self.record_approval_by_user(caller.require_uid()?, SignInMethod::UnixUser, query, body)
-    }
-
-    /// Records a person's approval. The document is required, so that nobody approves content unseen.
-    pub fn record_approval_by_user(
-        &self,
-        user: u32,
-        method: SignInMethod,
-        query: PlanQuery,
-        body: &[u8],
-    ) -> Result<PlanResponse, ServiceError> {
-        self.policy.second_person.require_accepted_method(method)?;
+        let user = caller.require_uid()?;
+        self.policy.second_person.require_accepted_method(SignInMethod::UnixUser)?;
         let (file, native) = split_plan_and_document(&query, body)?;
         let native =
             native.ok_or_else(|| ServiceError::usage_error("a plan is approved together with its document"))?;

@@ -226,32 +226,6 @@ impl SubmissionQueue {
         number: QueueNumber,
         query: PublishQuery,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
-        self.claim_publish_and_dequeue(operator, number, query, Vec::new()).await
-    }
-
-    /// Like `publish`, but follows a plan file exactly and uses that plan's approvals.
-    pub async fn publish_with_plan_file(
-        &self,
-        operator: Option<u32>,
-        number: QueueNumber,
-        plan: Vec<u8>,
-    ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
-        let query = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
-        self.claim_publish_and_dequeue(operator, number, query, plan).await
-    }
-
-    /// Publishes the queued document `number` for an operator. Documents wait in this queue if their author may
-    /// contribute, but not publish. Returns the outcome, and the object's id if it has left the queue.
-    ///
-    /// `plan` is the content of a plan file (a saved preview of which hub gets what), or empty. The publisher
-    /// expects it in front of the document.
-    async fn claim_publish_and_dequeue(
-        &self,
-        operator: Option<u32>,
-        number: QueueNumber,
-        query: PublishQuery,
-        plan: Vec<u8>,
-    ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         // One decision at a time, so that two operators cannot publish the same document.
         let _deciding = self.deciding.lock().await;
         let submission = self.get_pending_or_not_found(number)?;
@@ -266,7 +240,7 @@ impl SubmissionQueue {
         // Publish the document in the format in which it was submitted, whatever `query` says.
         let source = submission.source.clone();
         let query = PublishQuery { media_type: Some(submission.media_type.clone()), source, ..query };
-        let response = self.publisher.publish(operator, [plan, document].concat(), query).await?;
+        let response = self.publisher.publish(operator, document, query).await?;
 
         // It was merely stored. Keep the document queued, so that the operator can add a label or recipients.
         if !response.is_unsent() && response.objects.iter().all(|object| object.not_released.is_some()) {

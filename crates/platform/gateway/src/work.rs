@@ -29,13 +29,13 @@ cresset_protocol::states! {
         Reply = "reply",
         /// A joint case that another hub has opened or added to.
         Case = "case",
-        /// Content that is held until a person has looked.
+        /// An object that waits for an answer or an approval.
         Review = "review",
         /// A document that an account has submitted.
         Contribution = "contribution",
-        /// A release plan, to approve or release.
+        /// A saved release plan.
         Plan = "plan",
-        /// A delayed release, which can still be undone.
+        /// A release that goes out by itself, and can still be undone.
         Hold = "hold",
         /// Another hub's withdrawal, after which a person decides whether the copy is destroyed.
         Withdrawal = "withdrawal",
@@ -71,6 +71,10 @@ pub struct WorkItem {
     pub kind: WorkKind,
     /// How far it has come.
     pub state: WorkState,
+    /// Why it waits, such as `second-person:energy`, if one decision can settle all that wait for this cause. The id of such an
+    /// item ends in a number, which grows with each arrival.
+    #[serde(default)]
+    pub causes: Vec<String>,
     /// Its title, or a placeholder. Untrusted text.
     pub title: String,
     /// Where it comes from and why it waits, in one line.
@@ -110,6 +114,7 @@ impl WorkItem {
             id,
             kind,
             state: WorkState::Waiting,
+            causes: Vec::new(),
             title: String::new(),
             summary: String::new(),
             details: Vec::new(),
@@ -124,6 +129,11 @@ impl WorkItem {
             object: None,
             about: None,
         }
+    }
+
+    /// The number at the end of its id, or 0.
+    pub fn number(&self) -> u64 {
+        self.id.rsplit_once('-').and_then(|(_, number)| number.parse().ok()).unwrap_or_default()
     }
 
     /// Whether it counts as work that is not done.

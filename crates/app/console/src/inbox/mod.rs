@@ -15,21 +15,25 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use cresset_alerts::{AlertService, Severity};
 use cresset_analysis::pages::SavedSearchCards;
-use cresset_control::inbox::WorkQueue;
-use cresset_control::inbox::types::{InboxChange, InboxEntry};
+use cresset_control::inbox::types::{InboxChange, InboxEntry, InboxGroup, Selection};
+use cresset_control::inbox::{WaitingRoom, WorkQueue};
 use cresset_gateway::work::{WorkItem, WorkKind, WorkState};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::derive_user_number;
-use cresset_ui::text::humanise_identifier;
-use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render, render_with_status};
+use cresset_ui::text::{format_count_with_noun, humanise_identifier};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render_with_status};
 use tokio_util::sync::CancellationToken;
 
 use crate::navigation;
+use crate::release::{DecisionCard, submit_decision};
+
+/// The items of a group that the inbox shows. The group's own page has more.
+const GROUP_ITEMS_MAX: usize = 5;
 
 /// Cancelling `closing` ends the event streams.
 pub(crate) fn routes(queue: Arc<WorkQueue>, alerts: Arc<AlertService>, closing: CancellationToken) -> Router {
     Router::new()
-        .route("/inbox", get(show_inbox))
+        .route("/inbox", get(show_inbox).post(decide_group))
         .route("/inbox/{id}", get(show_item).post(change_item))
         .route("/events", get(events::stream_counts))
         .with_state((queue, alerts, closing))
@@ -39,10 +43,22 @@ pub(crate) fn routes(queue: Arc<WorkQueue>, alerts: Arc<AlertService>, closing: 
 #[template(path = "inbox.html")]
 struct InboxPage {
     page: Page,
+    form: FormFields,
     /// Only those that have entries.
-    sections: Vec<(Section, Vec<InboxEntry>)>,
+    cards: Vec<Card>,
     omitted: usize,
+    /// On the page of a group, the form that settles it.
+    decision: Option<DecisionCard>,
     saved: SavedSearchCards,
+}
+
+/// A section, or a group of items that wait for one cause.
+struct Card {
+    heading: String,
+    count: usize,
+    entries: Vec<InboxEntry>,
+    /// The address of the group's page, unless this is that page.
+    link: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -85,20 +101,76 @@ impl Section {
     }
 }
 
-async fn show_inbox(Extension(queue): Queue, viewer: Viewer) -> PageResult {
+/// Shows the inbox, or with `cause` the page of one group.
+async fn show_inbox(Extension(queue): Queue, viewer: Viewer, query: FormFields) -> PageResult {
+    render_inbox(queue, &viewer, query.optional_text("cause"), FormFields::default()).await
+}
+
+async fn decide_group(
+    Extension(queue): Queue,
+    Extension(room): Extension<Arc<WaitingRoom>>,
+    viewer: Viewer,
+    Form { fields: mut form, .. }: Form,
+) -> PageResult {
+    // Without `up_to`, the decision would also cover what the person has not been shown.
+    let cause = form.optional_text("cause");
+    let up_to = form.text("up_to").parse().map_err(|_| PageError::bad_request("Open the group again."))?;
+    let items = Selection { id: None, cause: cause.clone(), up_to: Some(up_to) };
+    match submit_decision(room, &viewer, items, &mut form).await? {
+        Some(notice) => viewer.redirect_with_notice("/inbox", &notice),
+        None => render_inbox(queue, &viewer, cause, form).await,
+    }
+}
+
+async fn render_inbox(queue: Arc<WorkQueue>, viewer: &Viewer, cause: Option<String>, form: FormFields) -> PageResult {
     let rendering = viewer.look_up(move |viewer, reader| {
         let page = viewer.new_page(navigation::INBOX, "Inbox");
-        let inbox = queue.list(reader)?;
+        let inbox = queue.list(reader, cause.as_deref())?;
         let saved = SavedSearchCards::new(viewer.context(), reader, &page)?;
-        render(&InboxPage { page, sections: group_into_sections(&inbox.items), omitted: inbox.omitted, saved })
+
+        let mut cards = Vec::new();
+        for section in Section::ALL {
+            if section == Section::Decisions {
+                cards.extend(inbox.groups.iter().map(|group| Card::of_group(group, &inbox.items, cause.is_some())));
+            }
+            let is_listed = |entry: &&InboxEntry| entry.item.causes.is_empty() && Section::of(&entry.item) == section;
+            let entries = Vec::from_iter(inbox.items.iter().filter(is_listed).cloned());
+            cards.push(Card { heading: section.heading().to_owned(), count: entries.len(), entries, link: None });
+        }
+        cards.retain(|card| card.count > 0);
+
+        let group = inbox.groups.into_iter().find(|group| cause.as_ref() == Some(&group.cause));
+        let decision = group.map(|group| DecisionCard::for_group(viewer, form.clone(), group));
+        render_with_status(form.status(), &InboxPage { page, form, cards, omitted: inbox.omitted, decision, saved })
     });
     rendering.await
 }
 
-fn group_into_sections(entries: &[InboxEntry]) -> Vec<(Section, Vec<InboxEntry>)> {
-    let entries_of =
-        |section| Vec::from_iter(entries.iter().filter(|entry| Section::of(&entry.item) == section).cloned());
-    Section::ALL.into_iter().map(|section| (section, entries_of(section))).filter(|(_, all)| !all.is_empty()).collect()
+impl Card {
+    fn of_group(group: &InboxGroup, all: &[InboxEntry], is_own_page: bool) -> Self {
+        let mut entries = Vec::from_iter(all.iter().filter(|entry| entry.item.causes.contains(&group.cause)).cloned());
+        if is_own_page {
+            return Self { heading: name_cause(&group.cause), count: group.count, entries, link: None };
+        }
+
+        // What a colleague has taken or annotated is a message to the next shift, so it comes first.
+        entries.sort_by_key(|entry| entry.owner.is_none() && entry.notes.is_empty());
+        entries.truncate(GROUP_ITEMS_MAX);
+        let query = url::form_urlencoded::Serializer::new(String::new()).append_pair("cause", &group.cause).finish();
+        Self { heading: name_cause(&group.cause), count: group.count, entries, link: Some(format!("/inbox?{query}")) }
+    }
+
+    fn name_link(&self) -> String {
+        format!("Decide on {}", format_count_with_noun(self.count, "item"))
+    }
+}
+
+/// Turns `second-person:energy` into `Second person: energy`.
+fn name_cause(cause: &str) -> String {
+    match cause.split_once(':') {
+        Some((kind, rule)) => format!("{}: {rule}", humanise_identifier(kind)),
+        None => humanise_identifier(cause),
+    }
 }
 
 impl InboxPage {

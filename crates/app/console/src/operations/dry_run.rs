@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cresset_api::reading::internal_principal;
+use cresset_control::inbox::find_user_name;
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Reader};
 use cresset_hub::detection::{ExclusionReason, IndicatorAssessor, Use};
@@ -18,8 +19,8 @@ use cresset_provenance::StoreError;
 use cresset_ui::text::format_count_with_noun;
 use data_encoding::BASE64;
 
-use super::documents::{PendingDocumentReader, block_on, find_user_name};
-use super::pending::{PendingObject, PendingPlan, PlanInput, PlanOrigin};
+use super::caller::block_on;
+use super::pending::{PendingObject, PendingPlan, PlanInput};
 use super::release::ReleaseOptions;
 
 /// Maximum number of objects in a plan, which a person has to review.
@@ -27,7 +28,7 @@ const OBJECTS_MAX: usize = 1_000;
 
 /// Publishes the document as a dry run for the user `maker`, and returns the resulting plan. Releases nothing.
 pub(super) fn plan_release(
-    documents: &PendingDocumentReader,
+    context: &GatewayContext,
     maker: u32,
     input: PlanInput,
     options: ReleaseOptions,
@@ -36,41 +37,39 @@ pub(super) fn plan_release(
     if options.widens_distribution && !input.may_widen {
         return Err(ServiceError::usage_error("only the author of this event can change its distribution"));
     }
-    if options.label.is_some() && matches!(input.origin, PlanOrigin::Contribution(_)) {
-        return Err(ServiceError::usage_error("a contribution is released with its author's label"));
-    }
     let query = build_dry_run_query(&input.query, &options);
-    let views = parse_objects(documents, maker, &input.document, &query)?;
+    let views = parse_objects(context, maker, &input.document, &query)?;
 
-    let publisher = &documents.publisher;
+    let publisher = &context.publisher;
     let response = block_on(publisher.publish(Some(maker), input.document.clone(), query))?;
     let file = response.plan.and_then(|plan| BASE64.decode(plan.file.as_bytes()).ok());
     let file = file.ok_or_else(|| ServiceError::internal("the dry run returned no plan"))?;
     let plan = publisher.decode_and_validate_plan(&file)?;
 
-    let maker_name = find_user_name(&documents.accounts, maker);
-    let has_effect = response.objects.iter().any(PublishedObject::would_release_or_store);
+    let maker_name = find_user_name(&context.accounts, maker);
+    let causes = response.objects.iter().flat_map(|object| object.causes.clone()).collect();
     let affected = response.objects.iter().map(|object| object.affected.clone()).collect();
     let mut file_notes = input.notes.clone();
     let mut objects = Vec::new();
     for (view, object) in views.into_iter().zip(response.objects) {
         // The notes on the file as a whole are shown once, with the first object.
-        let mut warnings = std::mem::take(&mut file_notes);
+        let mut warnings = describe_unblocked_values(context, &build_handle(context, &plan, &view), &view)?;
+        warnings.append(&mut file_notes);
         warnings.extend(collect_warnings(&object, maker, &maker_name));
         objects.push(PendingObject { view, not_released: object.not_released.map(|refusal| refusal.reason), warnings });
     }
 
-    Ok(PendingPlan { id: derive_plan_id(&plan), plan, file, maker, input, options, objects, affected, has_effect })
+    Ok(PendingPlan { id: derive_plan_id(&plan), plan, file, maker, input, options, objects, affected, causes })
 }
 
 /// Parses a document as a publish would, and refuses more objects than a person can review.
 fn parse_objects(
-    documents: &PendingDocumentReader,
+    context: &GatewayContext,
     maker: u32,
     document: &[u8],
     query: &PublishQuery,
 ) -> Result<Vec<VerifiedView>, ServiceError> {
-    let publisher = &documents.publisher;
+    let publisher = &context.publisher;
     let options = submit::parse_intake_options(query.label.as_deref(), query.distribution.as_deref())?;
     let parameters = publisher.resolve_parameters(query)?;
     let (native, _) =
@@ -99,7 +98,12 @@ fn build_dry_run_query(base: &PublishQuery, options: &ReleaseOptions) -> Publish
     }
 }
 
-/// Takes the first six bytes of the plan's digest, which leaves the top byte free for the kind of queue.
+/// The handle under which an object of a plan is read. The top byte keeps its number apart from those of queues and drafts.
+pub(super) fn build_handle(context: &GatewayContext, plan: &PlanFile, view: &VerifiedView) -> ObjectHandle {
+    context.access.draft_handle(view.share().uuid, view.share().version, 0xff << 56 | derive_plan_id(plan), plan.made)
+}
+
+/// Takes the first six bytes of the plan's digest.
 fn derive_plan_id(plan: &PlanFile) -> u64 {
     let [a, b, c, d, e, f, ..] = plan.digest().0;
     u64::from_be_bytes([0, 0, a, b, c, d, e, f])
@@ -129,7 +133,7 @@ fn collect_warnings(object: &PublishedObject, maker: u32, name: &str) -> Vec<Str
 
 /// A sentence for each reason why values that are marked for detection will not be blocked. It reads the plan as the block
 /// lists will.
-pub(super) fn describe_unblocked_values(
+fn describe_unblocked_values(
     context: &GatewayContext,
     handle: &ObjectHandle,
     view: &VerifiedView,

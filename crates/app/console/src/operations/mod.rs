@@ -3,14 +3,13 @@
 //! Every method blocks. Methods that handle content take the viewer's [`Reader`] and treat hidden content as absent. The pages must
 //! check roles themselves. Actions are recorded under the person's [`derive_user_number`].
 
-mod documents;
+mod caller;
 mod dry_run;
 mod log;
 mod monitor;
 mod pending;
 mod planning;
 mod policy;
-mod queue;
 mod release;
 mod withdrawal;
 
@@ -18,38 +17,36 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use cresset_control::ControlServices;
+use cresset_control::inbox::WaitingRoom;
 use cresset_control::sites::DeclaredSites;
 use cresset_feeds::BlockLists;
 use cresset_gateway::GatewayContext;
-use cresset_gateway::work::WorkSource;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::history::HistoryService;
 use cresset_hub::startup::HubServices;
 use cresset_report::{Report, ReportPlanner};
 
-use self::documents::PendingDocumentReader;
 use self::log::LogReader;
 use self::monitor::NodeMonitor;
 use self::planning::ConsoleReleasePlanner;
 use self::policy::PolicyReader;
 
-pub use self::documents::derive_user_number;
+pub use cresset_hub::log::two_person::derive_user_number;
+
 pub(crate) use self::log::{AccessEntry, Leaf};
 pub(crate) use self::monitor::{HealthCheck, HealthLevel, MemberHubRow, suggest_connection_remedy};
 pub use self::pending::PendingPlans;
 pub(crate) use self::policy::{PolicyInForce, TlpReleasePreview};
-pub(crate) use self::queue::DecisionQueues;
 pub(crate) use self::release::{
-    DocumentSource, HubPlan, OpenQuestionKind, PendingDetails, PendingKind, PendingSummary, PlannedObject,
-    QueueDecision, ReleaseOptions, ReleasePlanView, SourceForm, UnitGroupDecision,
+    DocumentSource, HubPlan, PlannedObject, ReleaseOptions, ReleasePlanView, SourceForm, UnitGroupDecision, plan_path,
 };
 pub(crate) use self::withdrawal::WithdrawalRegister;
 
 /// The services that pages need in addition to a [`GatewayContext`]. Keeps the database open.
 #[derive(Clone)]
 pub struct OperatorServices {
-    pub(crate) queue: Arc<DecisionQueues>,
+    pub(crate) room: Arc<WaitingRoom>,
     pub(crate) releases: Arc<ConsoleReleasePlanner>,
     pub(crate) withdrawals: Arc<WithdrawalRegister>,
     pub(crate) monitor: Arc<NodeMonitor>,
@@ -70,21 +67,14 @@ impl OperatorServices {
         context: &GatewayContext,
         block_lists: Arc<BlockLists>,
         pending: Arc<PendingPlans>,
+        room: Arc<WaitingRoom>,
     ) -> Self {
         // Warm the cache, which is quick because start-up has just read the log. On error, the page retries and reports it.
         let _ = control.policies.list_changes();
 
-        // The decision queues and the release planner share their reader of unpublished documents and plans.
-        let queues = Arc::new(build_decision_queues(services, control, context, pending));
-
         Self {
-            releases: Arc::new(ConsoleReleasePlanner {
-                documents: queues.documents.clone(),
-                queues: queues.clone(),
-                approvals: control.plans.clone(),
-                context: context.clone(),
-            }),
-            queue: queues,
+            releases: Arc::new(ConsoleReleasePlanner { context: context.clone(), pending }),
+            room,
             sites: control.sites.clone(),
             history: control.status.history.clone(),
             withdrawals: Arc::new(WithdrawalRegister {
@@ -114,38 +104,6 @@ impl OperatorServices {
     }
 }
 
-/// The part of the inbox that waits for a decision on a release. It works without a console.
-pub fn build_decision_source(
-    services: &HubServices,
-    control: &ControlServices,
-    context: &GatewayContext,
-    pending: Arc<PendingPlans>,
-) -> Arc<dyn WorkSource> {
-    Arc::new(build_decision_queues(services, control, context, pending))
-}
-
-fn build_decision_queues(
-    services: &HubServices,
-    control: &ControlServices,
-    context: &GatewayContext,
-    pending: Arc<PendingPlans>,
-) -> DecisionQueues {
-    let documents = PendingDocumentReader {
-        access: context.access.clone(),
-        accounts: context.accounts.clone(),
-        publisher: services.publisher.clone(),
-        pending,
-        withdrawals: services.withdrawals.clone(),
-    };
-
-    DecisionQueues {
-        documents,
-        reviews: control.reviews.clone(),
-        submissions: control.submissions.clone(),
-        holds: control.holds.clone(),
-    }
-}
-
 impl ReportPlanner for OperatorServices {
     fn plan_report_release(
         &self,
@@ -154,6 +112,6 @@ impl ReportPlanner for OperatorServices {
         report: Report,
     ) -> Result<String, ServiceError> {
         let source = DocumentSource::Derived { document, inputs: report.inputs };
-        Ok(PendingKind::Plan.path(self.releases.create_and_store_plan(reader, source, ReleaseOptions::default())?))
+        Ok(plan_path(self.releases.create_and_store_plan(reader, source, ReleaseOptions::default())?))
     }
 }

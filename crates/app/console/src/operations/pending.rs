@@ -1,5 +1,6 @@
-//! Release plans (dry runs of a publish) that await confirmation in the console. Kept in memory, with their documents.
+//! Release plans (dry runs of a publish) that await their author's confirmation. Kept in memory, with their documents.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::release::{ReleaseOptions, SourceForm};
 
-/// Lifetime of a plan: one work shift, which leaves time to find a second approver.
+/// Lifetime of a plan: one work shift.
 const LIFE_S: u64 = 8 * 3_600;
 const PLANS_MAX: usize = 100;
 const BYTES_MAX: usize = 128 << 20;
@@ -29,15 +30,15 @@ pub(crate) struct PendingPlan {
     pub(crate) id: u64,
     pub(crate) plan: PlanFile,
     pub(crate) file: Vec<u8>,
-    /// The user number of the plan's creator.
+    /// The user number of the plan's creator, who alone sees it.
     pub(crate) maker: u32,
     pub(crate) input: PlanInput,
     pub(crate) options: ReleaseOptions,
     pub(crate) objects: Vec<PendingObject>,
     /// For each entry of `objects`, the stored objects that it changes.
     pub(crate) affected: Vec<Vec<AffectedObject>>,
-    /// Whether executing it releases or stores anything.
-    pub(crate) has_effect: bool,
+    /// What its objects would wait for.
+    pub(crate) causes: BTreeSet<String>,
 }
 
 /// One object of a pending plan.
@@ -51,7 +52,6 @@ pub(crate) struct PendingObject {
 
 #[derive(Clone)]
 pub(crate) struct PlanInput {
-    pub(crate) origin: PlanOrigin,
     pub(crate) document: Vec<u8>,
     /// The document's media type, and the publish options that the console does not offer.
     pub(crate) query: PublishQuery,
@@ -65,17 +65,9 @@ pub(crate) struct PlanInput {
     pub(crate) form: Option<SourceForm>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PlanOrigin {
-    /// Uploaded by the user with this number.
-    Upload(u32),
-    Review(u64),
-    Contribution(u64),
-}
-
 impl PlanInput {
-    pub(crate) fn new(origin: PlanOrigin, document: Vec<u8>, query: PublishQuery) -> Self {
-        Self { origin, document, query, may_widen: false, notes: Vec::new(), layout: None, form: None }
+    pub(crate) fn new(document: Vec<u8>, query: PublishQuery) -> Self {
+        Self { document, query, may_widen: false, notes: Vec::new(), layout: None, form: None }
     }
 
     /// Whether it is a list with text that only a person can judge.
@@ -87,10 +79,6 @@ impl PlanInput {
 impl PendingPlan {
     pub(crate) fn expires_at(&self) -> UnixSeconds {
         UnixSeconds(self.plan.made.0.saturating_add(LIFE_S))
-    }
-
-    pub(crate) fn needs_second_person(&self) -> bool {
-        self.plan.objects.iter().any(|object| object.table.needs_second_person())
     }
 }
 
@@ -115,10 +103,8 @@ impl PendingPlans {
     /// Removes the plans that an earlier state of the form behind `input` has led to.
     pub(crate) fn remove_edited(&self, input: &PlanInput) {
         let Some(form) = &input.form else { return };
-        let is_edited = |earlier: &PlanInput| {
-            earlier.origin == input.origin && earlier.form.as_ref().is_some_and(|other| other.draft == form.draft)
-        };
-        self.0.lock().retain(|plan| !is_edited(&plan.input));
+        let is_edited = |other: &SourceForm| other.author == form.author && other.draft == form.draft;
+        self.0.lock().retain(|plan| !plan.input.form.as_ref().is_some_and(is_edited));
     }
 
     /// Returns whether the plan existed.

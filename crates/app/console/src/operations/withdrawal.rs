@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_control::inbox::find_user_name;
 use cresset_control::withdrawals::WithdrawalService;
 use cresset_control::withdrawals::types::{
     ConfirmDestructionRequest, CopyState, OwnWithdrawal, ReceivedWithdrawal, WithdrawRequest,
@@ -12,7 +13,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::withdrawal::{self, Class, WithdrawalRecord, class_name};
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-use super::documents::{derive_reader_user_number, find_user_name, identify_caller};
+use super::caller::{derive_reader_user_number, identify_caller};
 
 /// Withdraws objects, and reports the receipts received so far.
 pub(crate) struct WithdrawalRegister {

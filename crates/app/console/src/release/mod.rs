@@ -1,6 +1,7 @@
-//! Releasing: a file, a review case or a contribution becomes a plan, which people read, approve and confirm. The start page has the
-//! upload form and the list of pending decisions.
+//! Releasing: a document becomes a plan, which its author reads and confirms. What then waits has a page on which it is settled.
 
+mod confirm;
+mod decision_form;
 mod item;
 mod options_form;
 mod plan;
@@ -8,28 +9,28 @@ mod source_form;
 
 use askama::Template;
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::routing::get;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_ui::{Form, FormFields, Page, PageResult, Upload, Viewer, redirect_to, render_with_status};
+use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Upload, Viewer, redirect_to, render_with_status};
 
 use self::options_form::ReleaseFormChoices;
 use crate::navigation;
-use crate::operations::{DocumentSource, Operations, OperatorServices, PendingKind, PendingSummary};
+use crate::operations::{DocumentSource, Operations, OperatorServices, plan_path};
 
+pub(crate) use self::decision_form::{DecisionCard, submit_decision};
 pub(crate) use self::item::render_tlp_red_prompt;
 pub(crate) use self::source_form::read_stored_options;
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
         .route("/release", get(show_start_page).post(plan_release_of_upload))
-        .route("/release/{queue}/{id}", get(item::show_item).post(item::handle_item_action))
+        .route("/release/{queue}/{id}", get(show_item).post(submit_item))
         .with_state(operations.clone())
 }
 
 /// Maximum upload size. Kept small, because each view of a plan repeats the dry run.
 const FILE_BYTES_MAX: usize = 16 << 20;
-const LISTED: usize = 100;
 
 #[derive(Template)]
 #[template(path = "release/start.html")]
@@ -37,27 +38,40 @@ struct StartPage {
     page: Page,
     form: FormFields,
     choices: ReleaseFormChoices,
-    waiting: Vec<PendingSummary>,
-    has_more: bool,
-    /// A confirmation message for the previous decision.
-    done: Option<&'static str>,
 }
 
-async fn show_start_page(State(operations): Operations, viewer: Viewer, form: FormFields) -> PageResult {
-    let mut waiting = viewer.read(move |reader| Ok(operations.queue.list_pending(reader, LISTED + 1)?)).await?;
-    let has_more = waiting.len() > LISTED;
-    waiting.truncate(LISTED);
-    let done = match form.text("done") {
-        "admitted" => Some("The object is admitted."),
-        "received" | "reviews" => Some("The case is dropped."),
-        "contributions" => Some("The contribution is refused."),
-        "plans" => Some("The plan is discarded. Nothing was released."),
-        "holds" => Some("The release is undone."),
-        _ => None,
-    };
+type ItemPath = Path<(String, String)>;
+
+async fn show_item(state: Operations, viewer: Viewer, path: ItemPath, query: FormFields) -> PageResult {
+    // Ignore every parameter except those for the layout: a link must neither open TLP:RED nor fill in recipients.
+    let form = FormFields::default().with_value("page", query.text("page")).with_value("edit", query.text("edit"));
+    serve_item(state, viewer, path, form).await
+}
+
+async fn submit_item(state: Operations, viewer: Viewer, path: ItemPath, Form { fields, .. }: Form) -> PageResult {
+    serve_item(state, viewer, path, fields).await
+}
+
+async fn serve_item(
+    State(operations): Operations,
+    viewer: Viewer,
+    Path((queue, id)): ItemPath,
+    form: FormFields,
+) -> PageResult {
+    match (queue.as_str(), id.parse()) {
+        ("plans", Ok(id)) => confirm::serve_plan(operations, viewer, id, form).await,
+        ("reviews", Ok(id)) => item::serve_item(operations.room, viewer, format!("review-{id}"), form).await,
+        ("contributions", Ok(id)) => {
+            item::serve_item(operations.room, viewer, format!("contribution-{id}"), form).await
+        }
+        _ => Err(PageError::not_found()),
+    }
+}
+
+async fn show_start_page(viewer: Viewer, form: FormFields) -> PageResult {
     let page = viewer.new_page(navigation::RELEASE, "Release");
     let choices = ReleaseFormChoices::new(&viewer.context().hub);
-    render_with_status(form.status(), &StartPage { page, form, choices, waiting, has_more, done })
+    render_with_status(form.status(), &StartPage { page, form, choices })
 }
 
 /// Makes a release plan from an uploaded or pasted document, and leads to it. On an error, shows the form again.
@@ -73,12 +87,12 @@ async fn plan_release_of_upload(state: Operations, viewer: Viewer, submitted: Fo
         let source = DocumentSource::File(content, Box::new(read_import_options(&form)));
         let releases = state.releases.clone();
         match viewer.read(move |reader| Ok(releases.create_and_store_plan(reader, source, options))).await? {
-            Ok(id) => return redirect_to(&PendingKind::Plan.path(id)),
+            Ok(id) => return redirect_to(&plan_path(id)),
             Err(error) => form.add_service_error(field, error)?,
         }
     }
 
-    show_start_page(state, viewer, form).await
+    show_start_page(viewer, form).await
 }
 
 /// Takes the uploaded file or the pasted text, with the name of its field. Adds an error to the form unless there is exactly one,

@@ -21,23 +21,14 @@ pub(super) struct ReleaseFormChoices {
     pub(super) groups: Vec<(String, String)>,
     pub(super) labels: &'static [(&'static str, &'static str)],
     pub(super) holds: &'static [(&'static str, &'static str)],
-    pub(super) has_label: bool,
-    pub(super) has_distribution: bool,
-    pub(super) has_hold: bool,
 }
 
 impl ReleaseFormChoices {
-    /// Offers all form fields.
     pub(super) fn new(hub: &HubInfo) -> Self {
         let snapshot = hub.membership();
         let hubs = crate::alerts::forms::list_recipient_options(hub, snapshot.roster.active_hubs());
         let groups = snapshot.groups.values().map(|group| (group.id.to_string(), group.name.clone())).collect();
-        Self { hubs, groups, labels: &LABELS, holds: &HOLDS, has_label: true, has_distribution: true, has_hold: true }
-    }
-
-    /// Offers only the recipients, because a contribution's author decides everything else.
-    pub(super) fn for_contribution(hub: &HubInfo) -> Self {
-        Self { has_label: false, has_distribution: false, has_hold: false, ..Self::new(hub) }
+        Self { hubs, groups, labels: &LABELS, holds: &HOLDS }
     }
 }
 

@@ -55,8 +55,7 @@ pub(super) fn close_form(viewer: &Viewer, source: &SourceForm, hold: Option<u64>
 }
 
 /// The address of the form in which the viewer wrote a release that is on hold.
-pub(super) fn find_held_form(viewer: &Viewer, hold: u64) -> Option<String> {
-    let (id, form) =
-        DraftStore::new(viewer.context()).find(&viewer.account.id, "held_as", &hold.to_string()).ok()??;
+pub(super) fn find_held_form(viewer: &Viewer, hold: &str) -> Option<String> {
+    let (id, form) = DraftStore::new(viewer.context()).find(&viewer.account.id, "held_as", hold).ok()??;
     cresset_ui::parse_local_path(&format!("{}?draft={id}", form.text("held_from")))
 }

@@ -168,23 +168,7 @@ impl ContributionService {
         let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
             self.submissions.publish(caller.uid, QueueNumber(id), query).await?
         } else {
-            self.contributions.publish(caller.uid, id, query, Vec::new()).await?
-        };
-        self.record_publication(caller, id, accepted);
-        Ok(report)
-    }
-
-    /// Publishes a contribution according to a plan file.
-    pub async fn publish_contribution_with_plan(
-        &self,
-        caller: Caller,
-        id: u64,
-        plan: Vec<u8>,
-    ) -> Result<PublishResponse, ServiceError> {
-        let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
-            self.submissions.publish_with_plan_file(caller.uid, QueueNumber(id), plan).await?
-        } else {
-            self.contributions.publish_submission_with_plan(caller.uid, id, plan).await?
+            self.contributions.publish(caller.uid, id, query).await?
         };
         self.record_publication(caller, id, accepted);
         Ok(report)

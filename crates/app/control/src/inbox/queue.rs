@@ -3,7 +3,7 @@
 //! An owner or a note is only ever reached through an item that a source has shown to the reader.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_api::reading::internal_principal;
@@ -19,13 +19,13 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::store::{Handover, HandoverStore, StoredNote};
 use super::tally::{OpenItem, TalliedSource, UnreadPage};
-use super::types::{Inbox, InboxChange, InboxEntry, Person, ShiftNote, WorkCount};
+use super::types::{Inbox, InboxChange, InboxEntry, InboxGroup, Person, ShiftNote, WorkCount};
 
 /// Maximum length of a note, in characters.
 pub const NOTE_CHARS_MAX: usize = 2_000;
 /// Notes of one item. Another one replaces the oldest.
 const NOTES_MAX: usize = 20;
-/// Items of one kind in the inbox, so that a flood of one kind hides no other.
+/// Items of one kind and cause in the inbox, so that a flood of them hides no other.
 const ITEMS_PER_KIND_MAX: usize = 100;
 /// The sources whose news are read by opening a page. An alert's page must not wait for a count of the others.
 const NEWS_PREFIXES: [&str; 3] = ["alert", "message", "case"];
@@ -53,6 +53,11 @@ pub(crate) fn operator_principal() -> Principal {
     internal_principal("the operator", Client { cleared: true, ..Client::new(ClientKind::Person) })
 }
 
+pub(super) fn read_as<T>(context: &GatewayContext, principal: Principal, work: impl FnOnce(&Reader<'_>) -> T) -> T {
+    let request = Arc::new(());
+    work(&context.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request)))
+}
+
 impl WorkQueue {
     pub fn new(context: &GatewayContext, sources: Vec<Arc<dyn WorkSource>>) -> Self {
         let sources = sources.into_iter().map(TalliedSource::new).collect();
@@ -61,12 +66,11 @@ impl WorkQueue {
 
     /// Reads without a permit, because the count of alerts must not wait behind exports.
     pub fn read_as<T>(&self, principal: Principal, work: impl FnOnce(&Reader<'_>) -> T) -> T {
-        let request = Arc::new(());
-        work(&self.context.access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request)))
+        read_as(&self.context, principal, work)
     }
 
-    /// The reader's open items by deadline, and those that somebody has in hand.
-    pub fn list(&self, reader: &Reader<'_>) -> Result<Inbox, ServiceError> {
+    /// The reader's open items by deadline, and those that somebody has in hand. With a `cause`, only those that wait for it.
+    pub fn list(&self, reader: &Reader<'_>, cause: Option<&str>) -> Result<Inbox, ServiceError> {
         let mut items = Vec::new();
         for tallied in self.sources_for(reader) {
             // The count on the same page must agree with this list.
@@ -74,14 +78,23 @@ impl WorkQueue {
             items.extend(self.list_source(reader, tallied)?.into_iter().filter(WorkItem::is_open));
         }
 
-        let open = BTreeSet::from_iter(items.iter().map(|item| item.id.clone()));
         for id in self.store.list_ids()? {
-            if !open.contains(&id) && self.store.load(&id)?.owner.is_some() {
+            if self.store.load(&id)?.owner.is_some() && items.iter().all(|item| item.id != id) {
                 items.extend(self.find_item(reader, &id)?.filter(|item| item.state != WorkState::Closed));
             }
         }
 
-        items.sort_by_key(|item| {
+        let mut groups = group_by_cause(&items);
+        if let Some(cause) = cause {
+            items.retain(|item| item.causes.iter().any(|own| own == cause));
+            groups.retain(|group| group.cause == cause);
+        }
+
+        let waiting = items.iter().filter(|item| item.is_open()).count();
+        let now = self.context.hub.now().0;
+        let overdue = items.iter().filter_map(WorkItem::pending_deadline).filter(|deadline| *deadline <= now).count();
+
+        items.sort_by_cached_key(|item| {
             (!item.is_open(), item.pending_deadline().unwrap_or(u64::MAX), Reverse(item.severity), item.since)
         });
         let total = items.len();
@@ -89,7 +102,7 @@ impl WorkQueue {
 
         let omitted = total - items.len();
         let items = items.into_iter().map(|item| self.build_entry(reader, item, false)).collect::<Result<_, _>>()?;
-        Ok(Inbox { items, omitted })
+        Ok(Inbox { waiting, overdue, groups, items, omitted })
     }
 
     /// One item, also if it no longer waits; `None` if it is gone or hidden. TLP:RED notes stay closed.
@@ -287,15 +300,27 @@ impl WorkQueue {
 }
 
 /// The error for both missing and hidden items, so that callers cannot tell them apart.
-pub(super) fn item_not_found_error() -> ServiceError {
+pub fn item_not_found_error() -> ServiceError {
     ServiceError::not_found_with_message("no such item is in the inbox, or this account may not see it")
         .with_hint("somebody may have dealt with it already; `cresset inbox` lists the ids")
 }
 
+fn group_by_cause(items: &[WorkItem]) -> Vec<InboxGroup> {
+    let mut groups = BTreeMap::new();
+    for item in items {
+        for cause in &item.causes {
+            let group = groups.entry(cause).or_insert_with(|| InboxGroup { cause: cause.clone(), count: 0, up_to: 0 });
+            group.count += 1;
+            group.up_to = group.up_to.max(item.number());
+        }
+    }
+    groups.into_values().collect()
+}
+
 fn keep_first_of_each_kind(items: &mut Vec<WorkItem>) {
-    let mut counts = std::collections::BTreeMap::new();
+    let mut counts = BTreeMap::new();
     items.retain(|item| {
-        let count = counts.entry((item.kind.name(), item.state.name())).or_insert(0);
+        let count = counts.entry((item.kind.name(), item.state.name(), item.causes.clone())).or_insert(0);
         *count += 1;
         *count <= ITEMS_PER_KIND_MAX
     });

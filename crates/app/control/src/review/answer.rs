@@ -5,6 +5,7 @@ use cresset_api::orders::validate_operator_reason;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::intake::IntakeOptions;
+use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::publish::submit::{PublishMode, ReleaseRequest, parse_intake_options};
 use cresset_hub::publish::{self, MarkingAnswers, PublishError};
@@ -33,6 +34,16 @@ impl ReviewService {
         caller: Caller,
         request: ReviewAnswerRequest,
     ) -> Result<AnsweredCase, ServiceError> {
+        self.answer_case_for(caller, request, &PublishQuery::default()).await
+    }
+
+    /// Like [`Self::answer_case`]. If `recipients` names hubs or groups, they replace those of the original publish.
+    pub(crate) async fn answer_case_for(
+        &self,
+        caller: Caller,
+        request: ReviewAnswerRequest,
+        recipients: &PublishQuery,
+    ) -> Result<AnsweredCase, ServiceError> {
         // Validate the answer, such as a label to use in place of an unreadable one, and check that it fits the
         // case.
         let uid = caller.require_uid()?;
@@ -53,16 +64,23 @@ impl ReviewService {
         // Tell the reviewer what to correct in the system from which the document came.
         let at_the_source = describe_source_corrections(corrected.at_the_source, options);
 
+        let mut order = own.order.clone();
+        if recipients.names_recipients_or_lane() {
+            let query = PublishQuery { only: order.addressing.only, ..recipients.clone() };
+            order.addressing = self.publisher.resolve_parameters(&query)?.addressing;
+        }
+
         // Prepare it for publishing like any incoming document, except that the answer has already applied the label.
         let without_label = IntakeOptions { label: None, ..options };
         let (native, parameters) = self
             .publisher
-            .normalise_document_and_pin_inputs(corrected.native, without_label, caller.uid, own.order.clone())
+            .normalise_document_and_pin_inputs(corrected.native, without_label, caller.uid, order)
             .await?;
 
         // The reviewer may ask for the corrected document instead of a publish.
         if request.document {
             self.save_object_answers(&answers)?;
+            answers.markings.save(&self.publisher)?;
             self.record_review_action(uid, reason, &describe_answer(&request), &case);
             let document = String::from_utf8(native).map_err(ServiceError::internal)?;
             return Ok(AnsweredCase { at_the_source, document: Some(document), published: None });

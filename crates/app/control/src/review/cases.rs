@@ -290,6 +290,16 @@ impl ReviewService {
 }
 
 fn list_units_with_review_questions(schema: &dyn Schema, own: &Waiting, object: &CtiObject) -> Vec<CaseUnit> {
+    // Whoever approves a whole version must be able to read all of it.
+    if own.questions.is_empty() {
+        let units = object.units.iter().enumerate().map(|(position, unit)| CaseUnit {
+            unit: label_unit(position, &unit),
+            value: format_unit_value(schema, &unit),
+            rule: String::new(),
+        });
+        return units.collect();
+    }
+
     let asked = own.questions.iter().flat_map(|question| {
         object.units.numbered(&question.units).map(|(position, unit)| CaseUnit {
             unit: label_unit(position as usize, &unit),
@@ -308,6 +318,10 @@ fn suggest_actions_for_own_case(
     parsed: &ParsedObject,
     native: &[u8],
 ) -> Vec<String> {
+    if own.questions.is_empty() {
+        return vec![format!("`cresset inbox approve review-{id} --reason ...` or `reject` settles it")];
+    }
+
     let mut advice = if own.has_distribution_question() {
         let events = format.summarise(native).unwrap_or_default();
         let has_label = events.iter().all(|event| matches!(event.label, StatedLabel::Tag(_)));

@@ -96,25 +96,13 @@ impl Contributions {
         Ok((self.summarise(accounts, &entry)?, self.load_submitted_document(&entry)?))
     }
 
-    /// Like [`Self::publish`], but follows a saved release plan exactly and uses that plan's approvals.
-    pub async fn publish_submission_with_plan(
-        self: &Arc<Self>,
-        operator: Option<u32>,
-        id: u64,
-        plan: Vec<u8>,
-    ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
-        let query = PublishQuery { plan_bytes: Some(plan.len() as u64), ..PublishQuery::default() };
-        self.publish(operator, id, query, plan).await
-    }
-
     /// Publishes a submission like any other document, subject to policy, approvals and the hold window. Also returns the event's
-    /// UUID if it was accepted. `plan` is prepended to the document, and is empty without a plan file.
+    /// UUID if it was accepted.
     pub async fn publish(
         self: &Arc<Self>,
         operator: Option<u32>,
         id: u64,
         query: PublishQuery,
-        plan: Vec<u8>,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let (entry, _lock) = self.lock_submission(id)?;
         let document = self.load_submitted_document(&entry)?;
@@ -131,26 +119,25 @@ impl Contributions {
             )));
         }
 
-        self.claim_and_publish(operator, contribution, document, query, plan).await
+        self.claim_and_publish(operator, contribution, document, query).await
     }
 
     /// Publishes a submitted event that an operator has approved. First claims it, which records the submitting
-    /// organisation as its owner, and undoes that if publishing fails. `plan` is the operator's file of which hub
-    /// gets what, or empty. Returns the publisher's report, and the event's UUID if it was accepted.
+    /// organisation as its owner, and undoes that if publishing fails.
+    /// Returns the publisher's report, and the event's UUID if it was accepted.
     async fn claim_and_publish(
         self: &Arc<Self>,
         operator: Option<u32>,
         contribution: Contribution,
         document: Vec<u8>,
         query: PublishQuery,
-        plan: Vec<u8>,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         // Keep a copy, so that the author can still read the event if publishing is delayed.
         let copy = document.clone().into();
 
         // Do not return a publishing error yet, because the claim must be undone first.
         let previous = self.claim_ownership(&contribution)?;
-        let report = self.publisher.publish(operator, [plan, document].concat(), query).await;
+        let report = self.publisher.publish(operator, document, query).await;
 
         // The claim stands only if the event went out, or is on hold: delayed so that it can still be cancelled.
         let is_on_hold = report.as_ref().is_ok_and(PublishResponse::is_unsent);

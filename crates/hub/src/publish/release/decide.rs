@@ -9,7 +9,7 @@ use cresset_provenance::queues::QueueNumber;
 
 use super::report::describe_planned_object;
 use crate::catalog::ownership::load_own_versions;
-use crate::catalog::{creator_organisation_name, extract_short_title};
+use crate::catalog::{CatalogSummary, creator_organisation_name, extract_short_title};
 use crate::error::ServiceError;
 use crate::order::{PublishParameters, describe_misp_distribution};
 use crate::publish::commit::prepare::rehearse_append;
@@ -255,6 +255,7 @@ pub(in crate::publish) fn build_entry(
         tlp: object.units.markings().map(|marking| marking.tlp).max(),
         hubs: BTreeSet::from_iter(planned.plan.views.iter().flat_map(|view| &view.hubs).copied()),
         approval: planned.plan.audit.approval.clone(),
+        outline: CatalogSummary::from_units(&object.units, schema).map(CatalogSummary::into_outline),
         digest: Some(object.native_digest),
         destroy_by: object.marking.destroy_by,
         terms: planned.terms_after_release().map(Box::new),

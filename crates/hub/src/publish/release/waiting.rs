@@ -16,6 +16,7 @@ use cresset_provenance::queues::QueueNumber;
 
 use super::commit::{add_new_entries, commit};
 use super::decide::{Decision, Submission, decide};
+use crate::catalog::CatalogSummary;
 use crate::catalog::ownership::load_release_table;
 use crate::error::{ErrorKind, ServiceError};
 use crate::jobs::{Job, Next};
@@ -87,11 +88,18 @@ impl Publisher {
     }
 
     /// Adds entries that were made with [`Waiting::for_stored_version`].
-    pub fn wait_as_stored(&self, entries: Vec<Waiting>) -> Result<Vec<QueueNumber>, ServiceError> {
+    pub fn wait_as_stored(&self, mut entries: Vec<Waiting>) -> Result<Vec<QueueNumber>, ServiceError> {
         if let Some(first) = entries.first()
             && !self.review.has_room(first, entries.len())?
         {
             return Err(PublishError::RoomFull.into());
+        }
+
+        for waiting in &mut entries {
+            if let Some(record) = self.catalog.current_version(&waiting.uuid)?.live() {
+                waiting.outline = self.catalog.load_summary(&record)?.map(CatalogSummary::into_outline);
+                waiting.title = record.title;
+            }
         }
 
         let entries = Vec::from_iter(entries.into_iter().map(|waiting| (waiting, [].as_slice())));
@@ -398,13 +406,15 @@ fn attach_approval(
         approval.roster == planned.roster && audit.plan_digest(&approval.roster, &approval.content) == approval.plan
     });
 
+    let counts = |user: &u32| service.counts_as_person(*user);
+
     // An object may also wait before it is served here, which no decision in its table shows.
     let was_asked = waiting.causes.iter().any(|cause| matches!(cause, Cause::SecondPerson(_)));
-    if let Some(user) = approver
+    if let Some(user) = approver.filter(counts)
         && (was_asked || audit.needs_second_person())
     {
         let saved = PlannedObject::new(&planned.plan, &planned.parsed.object.native_digest, random_bytes()?);
-        let first = waiting.publisher.filter(|publisher| service.counts_as_person(*publisher)).unwrap_or(user);
+        let first = waiting.publisher.filter(counts).unwrap_or(user);
         let approval = approval.get_or_insert_with(|| saved.approval(planned.roster, first, &BTreeSet::new()));
         if user != approval.publisher && approval.approvers.is_empty() {
             approval.approvers.push(Approver { user, at: service.log.now() });

@@ -1,0 +1,376 @@
+//! The waiting room and the contributions, as one reader sees them.
+//!
+//! An unpublished object is shown only to its publisher and to people who may open all of it. A list decides that from the
+//! object's outline, and so opens no document.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use cresset_gateway::GatewayContext;
+use cresset_gateway::work::{CLOSED_TITLE, WorkItem, WorkKind, WorkSource, derive_version};
+use cresset_hub::access::{AccountId, AuthorisedView, Reader};
+use cresset_hub::catalog::CatalogSummary;
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::log::two_person::derive_user_number;
+use cresset_hub::review::{self, Cause, ReceivedCase, ReviewQueueCase, Waiting};
+use cresset_misp::contributions::ContributionSummary;
+use cresset_policy::MarkingClass;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::object::cti::ObjectKind;
+use cresset_protocol::object::marking::Tlp;
+use cresset_protocol::object::view::VerifiedView;
+use cresset_provenance::queues::{Queue, QueueNumber};
+use parking_lot::Mutex;
+
+use super::queue::{find_user_name, operator_principal};
+use crate::ControlServices;
+use crate::contributions::ContributionService;
+use crate::review::ReviewService;
+
+/// The version reads the entries of the queues, but none of their documents.
+const VERSION_LIFETIME: Duration = Duration::from_secs(3);
+
+/// Everything that waits for a decision about its release or admission. All calls block.
+pub struct WaitingRoom {
+    pub(super) context: GatewayContext,
+    pub(super) reviews: ReviewService,
+    pub(super) contributions: ContributionService,
+    /// By id, for the entries that store no outline: contributions, and those of earlier releases.
+    outlines: Mutex<HashMap<String, CatalogSummary>>,
+    operator: AccountId,
+}
+
+/// An item with its content.
+pub struct OpenedItem {
+    pub view: AuthorisedView,
+    /// Why it cannot be admitted or released at all.
+    pub obstacle: Option<String>,
+    /// The UUIDs and STIX ids in a contribution whose stored versions it would replace.
+    pub replaces: Vec<String>,
+}
+
+/// An item before any reader's policy is applied.
+pub(super) enum Entry {
+    Case(QueueNumber, ReviewQueueCase),
+    Contribution(ContributionSummary),
+}
+
+/// Whether the reader may open all of an object with these classes, this kind and this creator. Most objects share a few.
+type Verdicts = BTreeMap<(Vec<MarkingClass>, ObjectKind, Option<String>), bool>;
+
+impl Entry {
+    fn id(&self) -> String {
+        match self {
+            Self::Case(number, _) => format!("review-{}", number.0),
+            Self::Contribution(contribution) => format!("contribution-{}", contribution.id),
+        }
+    }
+
+    fn is_published_by(&self, reader: &Reader<'_>) -> bool {
+        let user = derive_user_number(&reader.principal().account);
+        matches!(self, Self::Case(_, ReviewQueueCase::Own(waiting)) if waiting.publisher == Some(user))
+    }
+}
+
+impl WaitingRoom {
+    pub fn new(context: &GatewayContext, control: &ControlServices) -> Self {
+        Self {
+            context: context.clone(),
+            reviews: control.reviews.clone(),
+            contributions: control.submissions.clone(),
+            outlines: Mutex::default(),
+            operator: operator_principal().account,
+        }
+    }
+
+    /// Opens an item; `None` if it is absent or hidden. Reading TLP:RED is logged.
+    pub fn open(&self, reader: &Reader<'_>, id: &str) -> Result<Option<OpenedItem>, ServiceError> {
+        let Some((entry, item)) = self.find_visible(reader, id)? else { return Ok(None) };
+        let mut obstacle = None;
+        let mut replaces = Vec::new();
+
+        let view = match &entry {
+            Entry::Case(_, ReviewQueueCase::Received(case)) => {
+                obstacle = case.reason.remedy().map(str::to_owned);
+                let Some(handle) = self.reviews.find_object_handle(case)? else { return Ok(None) };
+                reader.with_red().open(&handle)?
+            }
+            Entry::Case(..) => self.open_unpublished(reader, &entry, &item)?,
+            Entry::Contribution(contribution) => {
+                let replaced = self.contributions.find_replaced_objects(&self.context.accounts, contribution.id)?;
+                if contribution.taken || replaced.iter().any(|object| object.foreign) {
+                    obstacle = Some("somebody else publishes its UUID, or one of its STIX ids".to_owned());
+                }
+                replaces = replaced.into_iter().map(|object| object.id).collect();
+                self.open_unpublished(reader, &entry, &item)?
+            }
+        };
+        Ok(view.map(|view| OpenedItem { view, obstacle, replaces }))
+    }
+
+    pub(super) fn list_visible(&self, reader: &Reader<'_>) -> Result<Vec<(Entry, WorkItem)>, ServiceError> {
+        let cases =
+            review::load_cases(&self.reviews.review)?.into_iter().map(|(number, case)| Entry::Case(number, case));
+        let contributions = self.contributions.list_contributions(&self.context.accounts)?.contributions;
+        let entries = Vec::from_iter(cases.chain(contributions.into_iter().map(Entry::Contribution)));
+
+        // Entries that are gone leave their outlines behind.
+        let mut outlines = self.outlines.lock();
+        if outlines.len() > 2 * entries.len() {
+            outlines.clear();
+        }
+        drop(outlines);
+
+        let mut verdicts = Verdicts::new();
+        let mut visible = Vec::new();
+        for entry in entries {
+            if let Some(item) = self.build_item(reader, &entry, &mut verdicts)? {
+                visible.push((entry, item));
+            }
+        }
+        Ok(visible)
+    }
+
+    pub(super) fn find_visible(
+        &self,
+        reader: &Reader<'_>,
+        id: &str,
+    ) -> Result<Option<(Entry, WorkItem)>, ServiceError> {
+        let entry = match id.split_once('-').map(|(prefix, number)| (prefix, number.parse())) {
+            Some(("review", Ok(number))) => {
+                self.reviews.find_case(number).map(|(number, case)| Entry::Case(number, case))
+            }
+            Some(("contribution", Ok(number))) => {
+                let found = self.contributions.load_summary_and_document(&self.context.accounts, number);
+                found.map(|(summary, _)| Entry::Contribution(summary))
+            }
+            _ => return Ok(None),
+        };
+
+        let entry = match entry {
+            Err(error) if error.kind == ErrorKind::NotFound => return Ok(None),
+            entry => entry?,
+        };
+        Ok(self.build_item(reader, &entry, &mut Verdicts::new())?.map(|item| (entry, item)))
+    }
+
+    /// `None` if the entry is hidden from the reader.
+    fn build_item(
+        &self,
+        reader: &Reader<'_>,
+        entry: &Entry,
+        verdicts: &mut Verdicts,
+    ) -> Result<Option<WorkItem>, ServiceError> {
+        let mut item = self.describe(entry);
+        let is_visible = match entry {
+            Entry::Case(_, ReviewQueueCase::Received(case)) => self.disclose_received(reader, case, &mut item)?,
+            _ => self.disclose_unpublished(reader, entry, verdicts, &mut item)?,
+        };
+
+        // The operator can settle every entry with `cresset review`, so their count must not lack any.
+        let is_listed = is_visible || reader.principal().account == self.operator;
+        Ok(is_listed.then_some(item))
+    }
+
+    /// The item without anything that policy could hide.
+    fn describe(&self, entry: &Entry) -> WorkItem {
+        let mut item =
+            WorkItem { title: CLOSED_TITLE.to_owned(), ..WorkItem::new(WorkKind::Review, entry.id(), Tlp::Red, 0) };
+        match entry {
+            Entry::Case(QueueNumber(number), case) => {
+                item.since = case.opened_at().0;
+                item.due = Some(review::case_deadline(&self.reviews.review, case).0);
+                item.object = Some(case.object().0);
+                item.path = format!("/release/reviews/{number}");
+                item.command = format!("cresset review show {number}");
+                match case {
+                    ReviewQueueCase::Received(received) => {
+                        item.causes = vec![format!("received:{}", received.reason.code())];
+                        item.summary = received.reason.code().replace('-', " ");
+                    }
+                    ReviewQueueCase::Own(waiting) => {
+                        item.kind = find_kind(waiting);
+                        if let Some(time) = waiting.leaves_at() {
+                            item.due = (time.0 > 0).then_some(time.0);
+                        }
+                        if waiting.is_stored {
+                            item.command = format!("cresset show {}", waiting.uuid.hyphenated());
+                        }
+                        item.causes = waiting.cause_names();
+                        item.summary = waiting.describe();
+                    }
+                }
+            }
+            Entry::Contribution(ContributionSummary { id, event, account, organisation, since, .. }) => {
+                item.kind = WorkKind::Contribution;
+                item.since = *since;
+                item.object = ObjectUuid::parse_hyphenated(event).ok();
+                item.path = format!("/release/contributions/{id}");
+                item.command = format!("cresset review contribution show {id}");
+                item.causes = vec!["contribution".to_owned()];
+                item.summary = format!("{organisation} · submitted by {account}");
+            }
+        }
+        item
+    }
+
+    /// Adds what the reader may know of another hub's object, and returns whether they see any of it.
+    fn disclose_received(
+        &self,
+        reader: &Reader<'_>,
+        case: &ReceivedCase,
+        item: &mut WorkItem,
+    ) -> Result<bool, ServiceError> {
+        let Some(handle) = self.reviews.find_object_handle(case)? else { return Ok(false) };
+        let Some(grant) = reader.with_red().decide_grant_uncached(&handle)? else { return Ok(false) };
+        item.tlp = grant.strictest_tlp();
+
+        // The title is read without TLP:RED, so that a list never causes a logged read.
+        if let Some(grant) = reader.decide_grant_uncached(&handle)? {
+            item.title = reader.describe_and_log_red_read(&handle, &grant)?.title.unwrap_or_default().to_owned();
+        }
+
+        // The detailed reason may count or quote units that the reader may not see.
+        if grant.is_unrestricted() {
+            item.summary.clone_from(&case.words);
+        }
+        if let Some(hub) = self.context.hub.membership().roster.hub(&handle.origin)
+            && !grant.is_anonymous()
+        {
+            item.summary = format!("{} {} · {}", hub.country, hub.domain, item.summary);
+        }
+        Ok(true)
+    }
+
+    /// Adds the label and the title of an object that is not published, and returns whether the reader may see all of it.
+    fn disclose_unpublished(
+        &self,
+        reader: &Reader<'_>,
+        entry: &Entry,
+        verdicts: &mut Verdicts,
+        item: &mut WorkItem,
+    ) -> Result<bool, ServiceError> {
+        let (title, stored) = match entry {
+            Entry::Case(_, ReviewQueueCase::Own(waiting)) => (&waiting.title, waiting.outline.as_ref()),
+            Entry::Contribution(contribution) => (&contribution.title, None),
+            Entry::Case(..) => return Ok(false),
+        };
+        let Some(outline) = stored.cloned().or_else(|| self.derive_outline(entry)) else { return Ok(false) };
+        item.tlp = outline.classes.iter().map(|class| class.tlp).max().unwrap_or(Tlp::Red);
+        let has_open_title = outline.classes.get(outline.title_class).is_some_and(|class| class.tlp != Tlp::Red);
+
+        let key = (outline.classes.clone(), outline.kind, outline.source.clone());
+        let may_open = match verdicts.get(&key) {
+            Some(verdict) => *verdict,
+            None => *verdicts.entry(key).or_insert(reader.may_open_all_of(&outline)?),
+        };
+        let is_visible = may_open || entry.is_published_by(reader);
+        if is_visible && has_open_title {
+            item.title.clone_from(title);
+        }
+        Ok(is_visible)
+    }
+
+    fn derive_outline(&self, entry: &Entry) -> Option<CatalogSummary> {
+        if let Some(outline) = self.outlines.lock().get(&entry.id()) {
+            return Some(outline.clone());
+        }
+
+        // One damaged document must not break the list. The health page reports damage.
+        let outline = self.outline(&self.load_content(entry).ok()??)?;
+        self.outlines.lock().insert(entry.id(), outline.clone());
+        Some(outline)
+    }
+
+    fn outline(&self, view: &VerifiedView) -> Option<CatalogSummary> {
+        let schema = self.context.access.formats().schema(&view.share().media_type);
+        CatalogSummary::from_units(view.units(), schema).map(CatalogSummary::into_outline)
+    }
+
+    /// Decides on the document itself, since new assets or detectors may have marked it more strictly than its outline.
+    fn open_unpublished(
+        &self,
+        reader: &Reader<'_>,
+        entry: &Entry,
+        item: &WorkItem,
+    ) -> Result<Option<AuthorisedView>, ServiceError> {
+        let Some(whole) = self.load_content(entry)? else { return Ok(None) };
+        let Some(outline) = self.outline(&whole) else { return Ok(None) };
+        if !entry.is_published_by(reader) && !reader.may_open_all_of(&outline)? {
+            return Ok(None);
+        }
+
+        // The top byte keeps the numbers of the queues apart from each other, and from those of drafts.
+        let number = (item.kind as u64 + 1) << 56 | item.number();
+        let share = whole.share();
+        let handle = self.context.access.draft_handle(share.uuid, share.version, number, UnixSeconds(item.since));
+        Ok(reader.with_red().unredacted_if_author(true).open_draft(&handle, whole)?)
+    }
+
+    /// The object of an entry's document, or the stored version for which it stands.
+    fn load_content(&self, entry: &Entry) -> Result<Option<VerifiedView>, ServiceError> {
+        let (media_type, document) = match entry {
+            Entry::Case(_, ReviewQueueCase::Own(waiting)) if waiting.is_stored => {
+                let catalog = &self.reviews.catalog;
+                let Some(record) = catalog.current_version(&waiting.uuid)?.live() else { return Ok(None) };
+                return Ok(catalog.open(&record.object)?);
+            }
+            Entry::Case(number, ReviewQueueCase::Own(waiting)) => {
+                (waiting.order.media_type.clone(), self.reviews.load_document(*number)?)
+            }
+            Entry::Contribution(contribution) => {
+                let (_, document) =
+                    self.contributions.load_summary_and_document(&self.context.accounts, contribution.id)?;
+                (contribution.media_type.clone(), document)
+            }
+            Entry::Case(..) => return Ok(None),
+        };
+        Ok(self.context.publisher.parse_draft_views(media_type.as_deref(), &document)?.into_iter().next())
+    }
+}
+
+impl WorkSource for WaitingRoom {
+    fn prefixes(&self) -> &'static [&'static str] {
+        &["review", "contribution"]
+    }
+
+    fn list_work(&self, reader: &Reader<'_>) -> Result<Vec<WorkItem>, ServiceError> {
+        Ok(self.list_visible(reader)?.into_iter().map(|(_, item)| item).collect())
+    }
+
+    fn find_work(&self, reader: &Reader<'_>, id: &str) -> Result<Option<WorkItem>, ServiceError> {
+        let Some((entry, mut item)) = self.find_visible(reader, id)? else { return Ok(None) };
+        if let Entry::Case(_, ReviewQueueCase::Own(waiting)) = &entry {
+            let snapshot = self.context.hub.membership();
+            let hubs = Vec::from_iter(waiting.hubs.iter().filter_map(|hub| Some(&*snapshot.roster.hub(hub)?.domain)));
+            let publisher = waiting.publisher.map(|user| find_user_name(&self.context.accounts, user));
+            item.details.extend(publisher.or(waiting.order.source.clone()).map(|name| format!("From {name}")));
+            item.details.extend((!hubs.is_empty()).then(|| format!("For {}", hubs.join(", "))));
+        }
+        Ok(Some(item))
+    }
+
+    fn version(&self) -> Result<u64, ServiceError> {
+        let cases = self.reviews.store.queues.list(Queue::Review, usize::MAX)?;
+        let cases = Vec::from_iter(cases.iter().map(|(number, entry)| (number.0, entry)));
+        let contributions = self.contributions.list_contributions(&self.context.accounts)?.contributions;
+        Ok(derive_version((cases, Vec::from_iter(contributions.iter().map(|contribution| contribution.id)))))
+    }
+
+    fn version_lifetime(&self) -> Duration {
+        VERSION_LIFETIME
+    }
+
+    /// A list is recorded as a read only for the items that it shows.
+    fn annotate(&self, reader: &Reader<'_>, item: &mut WorkItem) -> Result<(), ServiceError> {
+        reader.record_bulk_read(usize::from(!item.causes.is_empty() && item.tlp >= Tlp::Amber));
+        Ok(())
+    }
+}
+
+fn find_kind(waiting: &Waiting) -> WorkKind {
+    if waiting.leaves_at().is_some() {
+        return WorkKind::Hold;
+    }
+    if waiting.causes.contains(&Cause::Saved) { WorkKind::Plan } else { WorkKind::Review }
+}
