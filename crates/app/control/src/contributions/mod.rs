@@ -204,7 +204,6 @@ impl ContributionService {
         let accounts = accounts.snapshot();
         let account = accounts.get(&submission.account);
         Ok(ContributionSummary {
-            source: submission.source.clone(),
             id: number.0,
             event: submission.object.hyphenated(),
             version: submission.version.0,

@@ -11,7 +11,7 @@ use cresset_hub::publish::submit::{PublishMode, ReleaseRequest, parse_intake_opt
 use cresset_hub::publish::{self, MarkingAnswers, PublishError};
 use cresset_hub::review::{self, AppliedAnswer, RememberedAnswers, ReviewQueueCase, ReviewerAnswer, Waiting};
 use cresset_interop::{CorrectedDocument, Format};
-use cresset_policy::Overrides;
+use cresset_policy::{Addressing, Overrides};
 use cresset_protocol::ids::ObjectVersion;
 use cresset_protocol::object::marking::IdentifierRole;
 
@@ -66,8 +66,11 @@ impl ReviewService {
 
         let mut order = own.order.clone();
         if recipients.names_recipients_or_lane() {
-            let query = PublishQuery { only: order.addressing.only, ..recipients.clone() };
-            order.addressing = self.publisher.resolve_parameters(&query)?.addressing;
+            let named = self.publisher.resolve_parameters(recipients)?;
+            let only = order.addressing.only && !named.lifts_recipients;
+            order.addressing = Addressing { only, ..named.addressing };
+            order.lifts_recipients = named.lifts_recipients;
+            order.serves_constituents = named.serves_constituents;
         }
 
         // Prepare it for publishing like any incoming document, except that the answer has already applied the label.

@@ -39,9 +39,6 @@ pub struct ContributionSummary {
     /// Its format, unless it is a MISP event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub media_type: Option<String>,
-    /// What `sharing.toml` calls its organisation, for a dry run.
-    #[serde(skip)]
-    pub source: Option<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -195,7 +192,6 @@ impl Contributions {
         let accounts = accounts.snapshot();
         let known = accounts.get(account);
         Ok(ContributionSummary {
-            source: entry.contribution.source.clone(),
             id: entry.number.0,
             event: event.hyphenated(),
             version: version.0,
