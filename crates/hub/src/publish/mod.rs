@@ -336,7 +336,7 @@ pub struct PlannedPublish {
     pub(crate) history: Option<Box<(HistoryRecord, PublishKey)>>,
     /// Whether to store it locally even if nothing is released and no earlier version is stored.
     pub store_unreleased: bool,
-    /// Whether it is stored for its author and this hub's own people only.
+    /// Whether it is stored for its author and this hub's own people only, whatever its terms say.
     pub is_kept: bool,
     /// What is stored with it, for its readers and its next version.
     pub(crate) terms: Option<Box<Terms>>,

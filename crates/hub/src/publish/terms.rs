@@ -324,7 +324,7 @@ impl PlannedPublish {
 
         if !self.plan.releases_nothing() {
             terms.reach = Reach::Released;
-        } else if self.is_kept && !self.causes.is_empty() {
+        } else if self.is_kept {
             // Nothing that its publisher asked for counts before it is approved.
             terms.reach = Reach::Kept;
             terms.serves_constituents = false;

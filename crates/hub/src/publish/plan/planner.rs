@@ -116,13 +116,13 @@ pub(in crate::publish) fn plan_objects(
     });
 
     if plans.iter().any(|planned| planned.plan.releases_nothing()) {
-        explain_and_flag_unreleased_plans(format, native, &mut plans, parameters)?;
+        explain_unreleased_plans(format, native, &mut plans, parameters)?;
     }
     Ok(plans)
 }
 
-/// Records in each plan without recipients why it has none, and whether its object is stored all the same.
-fn explain_and_flag_unreleased_plans(
+/// Records in each plan without recipients why it has none.
+fn explain_unreleased_plans(
     format: &dyn Format,
     native: &[u8],
     plans: &mut [PlannedPublish],
@@ -139,15 +139,11 @@ fn explain_and_flag_unreleased_plans(
             .unwrap_or_else(|| explain_obstacle_with_remedies(planned, &event, stated));
         obstacle.stated = stated;
 
-        let is_matchable = marking::is_matching_requested(&planned.parsed.object, parameters);
-        if is_matchable {
+        if marking::is_matching_requested(&planned.parsed.object, parameters) {
             // A matchable object is meant to stay local, so do not ask a reviewer about its distribution.
             obstacle.distribution = None;
         }
         planned.obstacle = Some(obstacle);
-
-        // Store unreleased STIX documents too: they may restrict other documents, or become releasable through them.
-        planned.store_unreleased = is_matchable || related::format_has_cross_document_dependencies(format);
     }
     Ok(())
 }
@@ -252,8 +248,6 @@ impl<'a> Planner<'a> {
             let source = table.situation.object.source.clone();
             let origin = ReleaseOrigin { source, sectors: planned.input_sectors, ..self.origin };
             planned.plan = self.plan_release(&planned.parsed.object, parameters, &addressing, origin)?;
-            planned.is_kept =
-                planned.plan.releases_nothing() && planned.terms.iter().any(|terms| terms.reach.is_kept());
         }
         Ok(())
     }
@@ -307,7 +301,6 @@ impl<'a> Planner<'a> {
 
         Ok(PlannedPublish {
             roster: self.roster,
-            is_kept: plan.releases_nothing() && terms.reach.is_kept(),
             terms: are_stored.then(|| Box::new(terms)),
             parsed,
             plan,
@@ -325,6 +318,7 @@ impl<'a> Planner<'a> {
             input_sectors: Sectors::default(),
             history: None,
             store_unreleased: false,
+            is_kept: false,
             earlier_holders: Vec::new(),
             has_unknown_holders: false,
             superseded: None,

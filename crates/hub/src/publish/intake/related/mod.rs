@@ -42,11 +42,6 @@ pub(in crate::publish) fn format_has_cross_document_dependencies(format: &dyn Fo
 }
 
 impl Publisher {
-    /// Whether documents of a format are stored even if no other hub gets them.
-    pub fn stores_format_without_recipients(&self, media_type: &str) -> bool {
-        format_has_cross_document_dependencies(self.find_format(Some(media_type)))
-    }
-
     /// A normalised STIX document, marked as it would be for a release after the stored documents in `without` are withdrawn.
     pub fn parse_stix(&self, document: &[u8], without: &[ObjectUuid]) -> Result<CtiObject, PublishError> {
         let parsed = parse_and_mark_stix(self, &self.policy.current_engine(), document, without)?.pop();
