@@ -92,8 +92,7 @@ class Fixture:
         document["notes"] = document["notes"][:1]
         document["tracking"]["id"] = name
         document["distribution"] = {"tlp": {"label": "WHITE"}, "text": distribution}
-        # Exit code 4: it stays at this hub until its embargo ends.
-        published = self.hub.run("publish", self.write("advisory.json", json.dumps(advisory)), codes=(0, 3, 4))
+        published = send(self.hub, "publish", self.write("advisory.json", json.dumps(advisory)))
         file = f"white/{document['tracking']['initial_release_date'][:4]}/{name}.json"
         self.subjects.append(Subject(cell, {"uuid": published["objects"][0]["uuid"], "file": file}))
 

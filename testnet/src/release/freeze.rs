@@ -297,7 +297,7 @@ fn publish_own_objects(austria: Hub<'_>, inputs: &Path, group: &str) -> Result<(
     let addressing = ["--to", "EE", "--group", GROUP.name];
     austria.publish(&fixture::write_beacon(inputs, group)?, &addressing)?;
     austria.publish(&fixture::write_beacon_update(inputs, group)?, &addressing)?;
-    austria.run_cli(&["publish", &inputs.join("unlabelled.json").to_string_lossy()], &[0, 4])?;
+    austria.run_cli(&["publish", &inputs.join("unlabelled.json").to_string_lossy()], &[0, 3, 4])?;
 
     let (_, on_hold) = fixture::write_small(inputs, "on-hold")?;
     austria.run_cli(&["publish", &on_hold.to_string_lossy(), "--hold", "24h"], &[0, 3])?;

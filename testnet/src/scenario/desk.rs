@@ -189,8 +189,7 @@ fn test_labelling_of_held_event(network: &mut Network<'_>, directory: &Path) -> 
     let file = directory.join("unlabelled.json");
     std::fs::write(&file, event.to_string()).context("cannot write the event")?;
 
-    // 4: policy released nothing.
-    run_json(hub, &["publish", path_to_str(&file)?], 4)?;
+    run_json(hub, &["publish", path_to_str(&file)?], PENDING)?;
     let held = run_json(hub, &["review", "held"], 0)?;
     let request = held["sources"][0]["request"].as_str().unwrap_or_default();
     ensure!(request.contains("CSIRT Utopia") && request.contains(&uuid), "the request is {held}");

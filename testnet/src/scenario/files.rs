@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use crate::hub::Hub;
+use crate::hub::{Hub, PENDING};
 use crate::network::Network;
 use crate::process::Programs;
 use crate::story::StepReporter;
@@ -102,7 +102,7 @@ fn test_suggested_label_releases_event(network: &mut Network<'_>, directory: &Pa
     let file = directory.join("unlabelled.json");
     fs::write(&file, event.to_string())?;
 
-    let output = publish_expecting_exit_code(network.hub(PUBLISHER), &file, "", NOTHING_RELEASED)?;
+    let output = publish_expecting_exit_code(network.hub(PUBLISHER), &file, "", PENDING)?;
     let options = "--label green --distribution connected";
     ensure!(output.contains(&format!("cresset publish {options} {}", file.display())), "unexpected output: {output}");
     publish_expecting_exit_code(network.hub(PUBLISHER), &file, options, 0)?;

@@ -15,7 +15,7 @@ use crate::answers::PublishOutput;
 use crate::eventually::poll_until_some;
 use crate::fixture;
 use crate::founding::{self, GroupPlan, TestPkiAdmin};
-use crate::hub::Hub;
+use crate::hub::{Hub, PENDING};
 use crate::misp::client::Client;
 use crate::network::Network;
 use crate::process::{DaemonLifetime, Programs, capture_output, run_expecting_exit_codes as run_program};
@@ -155,10 +155,12 @@ impl PolicyExamplesScenario<'_> {
     }
 
     fn needs_second_person(&self, hub: Hub<'_>, tags: &[&str], options: &[&str]) -> Result<bool> {
-        let answer = capture_output(hub.command(&["publish"]).arg(self.event(tags)?.file).args(options))?;
-        let refused = String::from_utf8_lossy(&answer.stderr).contains("second person");
-        ensure!(refused != answer.status.success(), "publish failed: {}", String::from_utf8_lossy(&answer.stderr));
-        Ok(refused)
+        let mut publish = hub.command(&["--json", "publish"]);
+        let output = run_program(publish.arg(self.event(tags)?.file).args(options), &[0, PENDING])?;
+        let published: Value = serde_json::from_slice(&output.stdout)?;
+
+        let object = &published["objects"][0];
+        Ok(object["outcome"] == "waiting" && object["causes"].to_string().contains("second-person:"))
     }
 
     /// Publishes an event at the other hub and waits until it is here.

@@ -12,7 +12,6 @@ use crate::hub::{Hub, PENDING};
 use crate::misp::client::Client;
 use crate::network::Network;
 
-const NOTHING_RELEASED: i32 = 4;
 const POLICY: &str = r#"@id("not-to-estonia")
 @words("an exercise: Estonia gets nothing from here")
 forbid (principal, action == Action::"release", resource)
@@ -117,7 +116,7 @@ fn exchange_events(network: &mut Network<'_>, directory: &Path) -> Result<Vec<St
 /// Leaves one event waiting for its label, and one for its delay to end.
 fn queue_unreleased_events(hub: Hub<'_>, directory: &Path) -> Result<()> {
     let (_, unlabelled) = write_tagged_event(directory, "unlabelled", json!([]))?;
-    hub.run_cli(&["publish", path_to_str(&unlabelled)?], &[NOTHING_RELEASED])?;
+    hub.run_cli(&["publish", path_to_str(&unlabelled)?], &[PENDING])?;
     let (_, delayed) = fixture::write_small(directory, "on hold")?;
     hub.run_cli(&["publish", path_to_str(&delayed)?, "--hold", "24h"], &[PENDING])?;
     Ok(())
