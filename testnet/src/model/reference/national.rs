@@ -46,7 +46,8 @@ impl ObjectState {
         let has_deleted_amber =
             self.object.uses_misp_api() && version.dropped.values().any(|value| value.label > Label::Green);
         let has_amber = has_deleted_amber || version.labels().any(|label| label > Label::Green);
-        if !(has_amber && situation.needs_second_person()) {
+        let stays_kept = self.is_kept && version.to.is_empty();
+        if !has_amber || stays_kept || !situation.needs_second_person() {
             self.waiting = None;
             self.is_kept &= version.to.is_empty() && !version.has_standing_rule;
             return;
@@ -99,9 +100,10 @@ impl ObjectState {
         // The version that was released before a rejected one may be recalled too.
         self.stop_requiring_earlier_version();
         if self.current.strictest_label_at(Member::Lu) > Some(Label::Green) {
+            // The origin recalls only what it knows to have released.
+            self.current.is_limited |= self.holders.contains(&Member::At) && !self.is_record_lost;
             self.holders.remove(&Member::Lu);
             self.holders.remove(&Member::Pt);
-            self.current.is_limited = true;
             self.stop_requiring_quotes_and_reports();
         }
     }
