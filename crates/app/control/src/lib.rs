@@ -134,6 +134,7 @@ impl ControlServices {
             logs: logs.clone(),
         };
         let policies = PolicyAdminService {
+            publisher: publisher(),
             store: store(),
             log: log(),
             policy: policy(),

@@ -67,6 +67,7 @@ pub use self::plan::imported;
 pub use self::plan::planner::{list_possible_recipients, parse_and_plan, plan_already_marked_object};
 pub use self::plan::saved_plan::{self, ApprovedPlan, replan_and_require_unchanged};
 pub use self::request::PublishDocument;
+pub use self::revise::policy_change::PolicyEffects;
 pub use api::drafts::DraftBase;
 pub use api::gateways::KnownVersion;
 pub use api::owners::OwnershipClaim;

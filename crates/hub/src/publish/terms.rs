@@ -50,6 +50,14 @@ impl ResolvedTerms {
     }
 }
 
+/// Whom `[[share]]` addresses for one object.
+pub(super) struct StandingRecipients {
+    pub(super) addressing: Addressing,
+    pub(super) serves_constituents: bool,
+    /// The id of the first rule that applies.
+    pub(super) rule: Option<String>,
+}
+
 /// Resolves the terms of a request's objects, under one policy and roster.
 pub(super) struct TermsResolver<'a> {
     pub(super) service: &'a Publisher,
@@ -84,7 +92,9 @@ impl TermsResolver<'_> {
         let mut addressing = terms.addressing.clone();
         let mut serves_constituents = terms.serves_constituents;
         if !terms.has_recipients() {
-            (addressing, serves_constituents) = self.address_by_shares(terms.source(), object);
+            let container = MarkingClass::from(&object.marking);
+            StandingRecipients { addressing, serves_constituents, .. } =
+                self.address_by_shares(terms.source(), &container, object.kind);
         } else if !parameters.states_recipients() {
             addressing.to.retain(|hub| self.snapshot.roster.hub(hub).is_some());
             addressing.ceiling = Some(cap_for_source(addressing.ceiling, source));
@@ -142,17 +152,22 @@ impl TermsResolver<'_> {
         Ok(terms)
     }
 
-    /// The standing recipients of an object, and whether constituents are among them.
-    fn address_by_shares(&self, source: &str, object: &CtiObject) -> (Addressing, bool) {
-        let container = MarkingClass::from(&object.marking);
+    pub(super) fn address_by_shares(
+        &self,
+        source: &str,
+        container: &MarkingClass,
+        kind: ObjectKind,
+    ) -> StandingRecipients {
+        let mut rule = None;
         let mut addressing = Addressing::default();
         let mut serves_constituents = false;
 
         for share in list_shares(self.engine, source) {
             let ceiling = Ceiling { tlp: share.up_to.unwrap_or(Tlp::Green), ..LOWEST_CEILING };
-            if !ceiling.covers(&container, object.kind) {
+            if share.to.is_empty() || !ceiling.covers(container, kind) {
                 continue;
             }
+            rule.get_or_insert_with(|| share.id.clone());
             serves_constituents |= share.to.contains(&Destination::Constituents);
 
             // A decision has one ceiling, so the lowest counts. A rule that addresses in vain must not lower it.
@@ -163,7 +178,7 @@ impl TermsResolver<'_> {
                 addressing.ceiling = addressing.ceiling.into_iter().chain([ceiling]).min_by_key(|ceiling| ceiling.tlp);
             }
         }
-        (addressing, serves_constituents)
+        StandingRecipients { addressing, serves_constituents, rule }
     }
 
     /// The hubs and groups that a share names.

@@ -1,6 +1,9 @@
 //! The policy in force, its history, and adopting a national bundle.
 
 pub mod commands;
+pub mod effects;
+#[cfg(test)]
+mod tests;
 pub mod text;
 
 use std::sync::Arc;
@@ -14,15 +17,18 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::OperatorApproval;
 use cresset_hub::policy::history::LoggedPolicyChange;
-use cresset_hub::policy::national::{self, NationalPolicyProposal, PolicyChangeOutcome};
+use cresset_hub::policy::national::{self, AdoptionError, NationalPolicyProposal, PolicyChangeOutcome};
 use cresset_hub::policy::{self, PolicyService};
+use cresset_hub::publish::Publisher;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use cresset_policy::engine::ENGINE_VERSION;
 use cresset_policy::{Engine, Layer, PolicyBundle};
-use cresset_protocol::ids::{PolicyDigest, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, PolicyDigest, UnixSeconds};
 use cresset_provenance::Store;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+
+use self::effects::Effects;
 
 /// The history of policy changes, and the engine that was active when it was read. Cached, because reading it scans the log.
 type PolicyChangeCache = (Arc<Engine>, Vec<LoggedPolicyChange>);
@@ -30,6 +36,7 @@ type PolicyChangeCache = (Arc<Engine>, Vec<LoggedPolicyChange>);
 /// Reads and changes the active policy.
 #[derive(Clone)]
 pub struct PolicyAdminService {
+    pub(super) publisher: Arc<Publisher>,
     pub(super) store: Arc<Store>,
     pub(super) log: Arc<LocalLog>,
     pub(super) policy: Arc<PolicyService>,
@@ -48,9 +55,14 @@ const HISTORY: Operation<(), PolicyHistoryResponse> = Operation::get("/v1/policy
 
 /// Request: `{"name": "national", "policies": "...", "reason": "..."}`, `version`.
 /// Response: puts a national bundle in force. If that lifts a rule that requires a second person, only once a second
-/// user has ordered the same within ten minutes (`second_word_until`).
+/// user has ordered the same within ten minutes (`second_word_until`). `effects` counts what now waits to be recalled or shared.
 const ADOPT: Operation<AdoptPolicyRequest, PolicyResponse> =
     Operation::post("/v1/policy").up_to(ESCAPED_BUNDLE_BYTES_MAX);
+
+/// Request: `{"policies": "..."}`, `from`.
+/// Response: the `effects` that adopting them would have on a page of stored objects, and `next`, the `from` of the next page.
+const PREVIEW: Operation<PreviewRequest, PreviewResponse> =
+    Operation::post("/v1/policy/preview").up_to(ESCAPED_BUNDLE_BYTES_MAX).reading();
 
 /// Request: `{"reason": "..."}`.
 /// Response: goes back to the national bundle before, as `POST /v1/policy` would.
@@ -60,6 +72,7 @@ pub(crate) fn routes(policies: PolicyAdminService) -> Router {
     Routes::new(policies)
         .blocking(SHOW, |policies, _, ()| policies.load_active_policy())
         .blocking(HISTORY, load_history)
+        .blocking(PREVIEW, |policies, _, request| policies.preview_policy(&request))
         .awaiting(ADOPT, async |policies, call, request| Ok(policies.adopt_policy(call.caller, request).await?))
         .awaiting(ROLL_BACK, async |policies, call, request| {
             Ok(policies.roll_back_policy(call.caller, request).await?)
@@ -87,7 +100,13 @@ impl PolicyAdminService {
         let engine = self.policy.current_engine();
         let bundles = engine.bundles().iter().map(|digest| load_bundle_text(self, digest)).collect::<Result<_, _>>()?;
         let fault = self.policy.fault().map(|fault| fault.to_string());
-        Ok(PolicyResponse { engine: ENGINE_VERSION.to_owned(), bundles, fault, second_word_until: None })
+        Ok(PolicyResponse {
+            engine: ENGINE_VERSION.to_owned(),
+            bundles,
+            fault,
+            second_word_until: None,
+            effects: Effects::default(),
+        })
     }
 
     /// Lists the policy changes, oldest first, without their operators. Blocks the thread.
@@ -110,6 +129,28 @@ impl PolicyAdminService {
         changes.collect()
     }
 
+    /// Counts what adopting these policies would recall or share. Blocks the thread.
+    pub fn preview_policy(&self, request: &PreviewRequest) -> Result<PreviewResponse, ServiceError> {
+        let engine = national::build_dry_run_engine(&self.policy, &request.policies)?;
+        let from = request.from.as_deref().map(ObjectUuid::parse_hyphenated).transpose();
+        let from = from.map_err(|_| ServiceError::usage_error("`from` is not a UUID"))?;
+
+        let page = self.publisher.find_policy_effects(&engine, from.unwrap_or(ObjectUuid([0; 16])))?;
+        Ok(PreviewResponse {
+            effects: Effects::count(&page.entries, &self.log.membership.snapshot().roster),
+            examined: page.examined,
+            next: page.next.as_ref().map(ObjectUuid::hyphenated),
+        })
+    }
+
+    /// Lets the effects of the policy in force wait in the inbox, and describes both.
+    async fn list_effects_in_inbox(&self) -> Result<PolicyResponse, ServiceError> {
+        let publisher = self.publisher.clone();
+        let entries = run_blocking(move || publisher.wait_for_policy_effects()).await?;
+        let effects = Effects::count(&entries, &self.log.membership.snapshot().roster);
+        Ok(PolicyResponse { effects, ..self.load_active_policy()? })
+    }
+
     /// Activates a national policy bundle.
     pub async fn adopt_policy(
         &self,
@@ -122,8 +163,12 @@ impl PolicyAdminService {
         let proposal =
             NationalPolicyProposal { name: request.name, version: request.version, policies: request.policies };
 
-        let outcome = run_blocking(move || Ok(national::adopt_bundle(&control.policy, &proposal, &approval)?)).await?;
-        let adopted = match outcome {
+        let outcome = run_blocking(move || Ok(national::adopt_bundle(&control.policy, &proposal, &approval))).await?;
+        if matches!(outcome, Err(AdoptionError::Same)) {
+            // A crash or a full inbox may have cut the first listing short.
+            self.list_effects_in_inbox().await?;
+        }
+        let adopted = match outcome? {
             PolicyChangeOutcome::Done(adopted) => adopted,
             PolicyChangeOutcome::SecondWord(until) => {
                 return self.record_first_approval("adopt another policy", by, until);
@@ -134,7 +179,7 @@ impl PolicyAdminService {
             order: format!("{ORDER}adopt {}", format_bundle_identity(&adopted)),
             by,
         });
-        self.load_active_policy()
+        self.list_effects_in_inbox().await
     }
 
     /// Restores the previous national policy bundle.
@@ -154,7 +199,7 @@ impl PolicyAdminService {
         };
         let before = before.map_or_else(|| "none".to_owned(), |before| format_bundle_identity(&before));
         self.action_log.append_to_access_log(OperatorActionRecord { order: format!("{ORDER}go back to {before}"), by });
-        self.load_active_policy()
+        self.list_effects_in_inbox().await
     }
 
     /// Stores a consortium policy bundle, and activates it if the roster refers to it.
@@ -224,6 +269,28 @@ pub struct PolicyResponse {
     /// If the change awaits a second user's approval: the deadline, in POSIX seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_word_until: Option<u64>,
+    /// After a change: what waits in the inbox because of it.
+    #[serde(default)]
+    pub effects: Effects,
+}
+
+/// Asks what a national policy would do to stored objects.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PreviewRequest {
+    /// Cedar text.
+    pub policies: String,
+    /// The UUID at which the page starts.
+    pub from: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct PreviewResponse {
+    pub effects: Effects,
+    /// The number of own objects that were decided again.
+    pub examined: usize,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
 }
 
 /// A policy bundle with its Cedar source.

@@ -1,10 +1,11 @@
 //! Text output of `cresset policy show` and `history`.
 
 use cresset_api::Table;
+use cresset_api::output::pluralise_count;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_policy::Layer;
 
-use super::{BundleName, BundleText, PolicyHistoryResponse, PolicyResponse};
+use super::{BundleName, BundleText, PolicyHistoryResponse, PolicyResponse, PreviewResponse};
 
 pub(crate) fn render_active_policy(answer: &PolicyResponse) -> String {
     let mut table = Table::with_heading(0, &["layer", "bundle", "version", "digest"]);
@@ -25,7 +26,18 @@ pub(crate) fn render_active_policy(answer: &PolicyResponse) -> String {
             format_utc_time(until)
         )
     });
-    table.render() + &fault.unwrap_or_default() + &waits.unwrap_or_default()
+    let mut text = table.render() + &fault.unwrap_or_default() + &waits.unwrap_or_default();
+    if !answer.effects.0.is_empty() {
+        text += &format!("\n{}These wait in `cresset inbox`.\n", answer.effects.render());
+    }
+    text
+}
+
+pub(crate) fn render_preview(preview: &PreviewResponse) -> String {
+    if preview.effects.0.is_empty() {
+        return format!("{}: none would be recalled or shared\n", pluralise_count(preview.examined, "stored object"));
+    }
+    preview.effects.render()
 }
 
 /// The rules of one layer.

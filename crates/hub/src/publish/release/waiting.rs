@@ -42,8 +42,9 @@ impl Publisher {
     /// Records a person's approval, and releases the objects that need nothing more. One refusal does not stop the rest.
     pub fn approve_waiting(&self, user: u32, numbers: &[QueueNumber]) -> Result<PublishResponse, ServiceError> {
         self.check_may_publish()?;
-        let objects = decide_again(self, numbers, Some(user))?.into_iter().map(|(object, _)| object);
-        Ok(PublishResponse { objects: objects.collect(), plan: None, hold: None })
+        let (mut objects, others) = self.approve_recalls(user, numbers)?;
+        objects.extend(decide_again(self, &others, Some(user))?.into_iter().map(|(object, _)| object));
+        Ok(PublishResponse { objects, plan: None, hold: None })
     }
 
     /// Removes entries on a person's word, and returns those that still waited. What is stored stays as it is.

@@ -1,5 +1,6 @@
-//! Publishes stored objects again: corrected, requeued, or for a hub that missed them.
+//! Publishes stored objects again: corrected, recalled, or for a hub that missed them.
 
+pub(crate) mod policy_change;
 pub(crate) mod republish;
 pub(crate) mod resend;
 pub(crate) mod revision;

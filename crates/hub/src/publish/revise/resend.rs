@@ -237,7 +237,7 @@ fn schedule_supersession_leaves(
 }
 
 /// The objects that were refused for good. Fails if any is worth another attempt.
-fn collect_refused_objects(outcomes: Vec<ExecutionOutcome>) -> Result<BTreeSet<ObjectUuid>, PublishError> {
+pub(super) fn collect_refused_objects(outcomes: Vec<ExecutionOutcome>) -> Result<BTreeSet<ObjectUuid>, PublishError> {
     let mut refused = BTreeSet::new();
     for outcome in outcomes {
         match outcome {

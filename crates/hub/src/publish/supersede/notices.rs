@@ -13,6 +13,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 use cresset_protocol::{codec, domain};
+use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::own_log::PublishKey;
 
@@ -313,7 +314,7 @@ pub(in crate::publish) fn was_notice_sent(
     uuid: &ObjectUuid,
     held: ObjectVersion,
     hubs: &[HubId],
-) -> Result<bool, PublishError> {
+) -> Result<bool, StoreError> {
     Ok(service.store.publish_state(&notice_idempotency_key(uuid, held, hubs))?.is_some())
 }
 

@@ -147,7 +147,7 @@ fn collect_classes_given_to_hub<'t>(tables: &'t [ReleaseAudit], hub: &HubId) -> 
 }
 
 /// The classes that a release gave to the recipient at this position.
-fn released_classes(table: &ReleaseAudit, position: usize) -> BTreeSet<&MarkingClass> {
+pub(in crate::publish) fn released_classes(table: &ReleaseAudit, position: usize) -> BTreeSet<&MarkingClass> {
     table.released_classes(position).into_iter().filter_map(|class| table.classes.get(class as usize)).collect()
 }
 

@@ -74,9 +74,12 @@ pub struct AdoptArguments {
     /// Its version number [default: the next].
     #[arg(long, value_name = "N")]
     pub(crate) version: Option<u64>,
+    /// Only say which stored objects would be recalled or shared.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
     /// Reason; recorded with your user id.
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
+    #[arg(long, value_name = "TEXT", required_unless_present = "dry_run")]
+    pub(crate) reason: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]

@@ -32,26 +32,26 @@ pub(crate) fn print_policy_errors(client: &ControlClient, source: &PolicySourceT
     check_policy_and_print_findings(client, source, |checked| !checked.is_ok());
 }
 
-/// Prints the warnings about national policies that the hub has accepted.
-pub(super) fn print_policy_warnings(client: &ControlClient, source: &PolicySourceText) {
+/// Prints all findings about national policies, and returns whether they are free of errors.
+pub(super) fn print_policy_warnings(client: &ControlClient, source: &PolicySourceText) -> bool {
     check_policy_and_print_findings(client, source, |checked| {
         !checked.findings.is_empty() || !checked.uncovered.is_empty()
-    });
+    })
 }
 
 fn check_policy_and_print_findings(
     client: &ControlClient,
     source: &PolicySourceText,
     is_wanted: fn(&PolicyCheckReport) -> bool,
-) {
+) -> bool {
     let below: Vec<PolicyBundle> =
         std::iter::once(PolicyBundle::baseline()).chain(fetch_consortium_bundle(client)).collect();
-    if let Ok(checked) = check(source, Layer::National, &below)
-        && is_wanted(&checked)
-    {
+    let Ok(checked) = check(source, Layer::National, &below) else { return true };
+    if is_wanted(&checked) {
         // If stderr is closed, there is nowhere to report that.
         let _ = io::stderr().lock().write_all(render_check_report(&checked).as_bytes());
     }
+    checked.is_ok()
 }
 
 /// Fetches the consortium's policies from the hub.

@@ -5,6 +5,7 @@ pub(crate) mod cases;
 pub mod check;
 
 use std::collections::BTreeSet;
+use std::io::{self, Write};
 use std::path::PathBuf;
 
 use cresset_api::client::ControlClient;
@@ -20,11 +21,12 @@ use crate::documents::ValidatedFiles;
 use crate::explain::{self, ExplainQuery, ExplainResponse};
 use crate::impact::commands::ImpactArguments;
 use crate::impact::{self, ImpactResponse};
-use crate::policy::{self, AdoptPolicyRequest, BundleText, PolicyResponse, text};
+use crate::policy::{self, AdoptPolicyRequest, BundleText, PolicyResponse, PreviewRequest, PreviewResponse, text};
 
 pub(crate) const EXAMPLES: &[&str] = &[
     "cresset policy check policies/",
     "cresset policy test policies/",
+    "cresset policy adopt policies/ --dry-run",
     "cresset policy adopt policies/ --reason \"new national rules\"",
     "cresset policy show national",
     "cresset policy history",
@@ -56,15 +58,40 @@ pub fn run_policy_command<E: From<CommandError>>(
 
 fn adopt_policy(client: &ControlClient, arguments: &AdoptArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
+    if arguments.dry_run {
+        return preview_policy(client, &source, output);
+    }
+
     let request = AdoptPolicyRequest {
         name: arguments.name.clone(),
         version: arguments.version,
         policies: source.text().to_owned(),
-        reason: arguments.reason.clone(),
+        reason: arguments.reason.clone().unwrap_or_default(),
     };
     submit_policy_change(client, policy::ADOPT, &request, output)
-        .inspect(|_| check::print_policy_warnings(client, &source))
+        .inspect(|_| _ = check::print_policy_warnings(client, &source))
         .inspect_err(|_| check::print_policy_errors(client, &source))
+}
+
+fn preview_policy(client: &ControlClient, source: &PolicySourceText, output: Output) -> CommandResult {
+    if !check::print_policy_warnings(client, source) {
+        return Ok(ExitCode::Failure);
+    }
+
+    let mut request = PreviewRequest { policies: source.text().to_owned(), from: None };
+    let mut total = PreviewResponse::default();
+    loop {
+        let page = client.call(policy::PREVIEW, &request)?;
+        total.examined += page.examined;
+        page.effects.0.into_iter().for_each(|(cause, group)| total.effects.add(cause, group));
+
+        request.from = page.next;
+        if request.from.is_none() {
+            return output.print_success(&total, text::render_preview);
+        }
+        // If stderr is closed, there is nowhere to report that.
+        let _ = writeln!(io::stderr(), "{} objects examined", total.examined);
+    }
 }
 
 fn show_policy(client: &ControlClient, layer: Option<Layer>, output: Output) -> CommandResult {
