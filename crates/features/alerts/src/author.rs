@@ -21,6 +21,8 @@ pub struct AlertAuthor {
     is_operator: bool,
     /// What `sharing.toml` calls its organisation.
     source: String,
+    /// The person, as a rule about a second person counts them; `None` for a program.
+    user: Option<u32>,
 }
 
 impl AlertAuthor {
@@ -32,6 +34,7 @@ impl AlertAuthor {
             publishes: account.publishes,
             handles_alerts,
             is_operator: false,
+            user: None,
             source: account.source(),
         }
     }
@@ -50,7 +53,7 @@ impl AlertAuthor {
     pub fn external_recipient() -> Self {
         let client = Client { need_to_know: true, public_body: true, ..Client::new(ClientKind::Constituent) };
         let principal = Principal { client, ..Self::with_full_rights("early warning").principal };
-        Self { principal, publishes: false, handles_alerts: false, is_operator: false, source: String::new() }
+        Self { principal, publishes: false, handles_alerts: false, is_operator: false, user: None, source: String::new() }
     }
 
     /// The service itself, which indexes every alert and sends receipts.
@@ -66,12 +69,21 @@ impl AlertAuthor {
             client,
             assets: None,
         };
-        Self { principal, publishes: true, handles_alerts: true, is_operator: true, source: String::new() }
+        Self { principal, publishes: true, handles_alerts: true, is_operator: true, user: None, source: String::new() }
     }
 
     /// What `sharing.toml` calls the source of its alerts.
     pub(crate) fn source(&self) -> &str {
         if self.is_operator { cresset_hub::order::OPERATORS } else { &self.source }
+    }
+
+    /// Says which person this is, so that somebody else has to approve what they send.
+    pub fn with_user(self, user: Option<u32>) -> Self {
+        Self { user, ..self }
+    }
+
+    pub(crate) fn user(&self) -> Option<u32> {
+        self.user
     }
 
     /// The principal that is used for this author's reads.

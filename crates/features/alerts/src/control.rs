@@ -48,8 +48,8 @@ pub(crate) const LIST_ALERTS: Operation<AlertFilter, AlertList> = Operation::get
 pub(crate) const SHOW_ALERT: Operation<(), AlertDetail> = Operation::get("/v1/alerts/{id}");
 
 /// Request: as on the HTTPS API.
-/// Response: `id`, `recipients`, `queued` as for a publish or with the `reason` `unsigned`, and `warnings`; a refused
-/// form has `fields`, each with `field` and `reason`.
+/// Response: `id`, `recipients`, `queued` as for a publish or with the `reason` `unsigned`, `waiting` if it needs a second
+/// person, and `warnings`; a refused form has `fields`, each with `field` and `reason`.
 pub(crate) const SEND_ALERT: Operation<AlertForm, AlertSendResult> = post_form("/v1/alerts");
 
 /// Request: as on the HTTPS API.
@@ -142,12 +142,12 @@ fn reading_routes(alerts: Arc<AlertService>) -> Router {
 
 fn sending_routes(alerts: Arc<AlertService>) -> Router {
     Routes::new(alerts)
-        .awaiting(SEND_ALERT, async |alerts, _, form| alerts.send(&AlertAuthor::operator(), form).await.map_err(refuse))
+        .awaiting(SEND_ALERT, async |alerts, call, form| alerts.send(&identify_author(&call), form).await.map_err(refuse))
         .awaiting(UPDATE_ALERT, async |alerts, call, form| {
-            alerts.send_update(&AlertAuthor::operator(), parse_id(&call)?, form).await.map_err(refuse)
+            alerts.send_update(&identify_author(&call), parse_id(&call)?, form).await.map_err(refuse)
         })
         .awaiting(CLEAR_ALERT, async |alerts, call, form| {
-            alerts.send_all_clear(&AlertAuthor::operator(), parse_id(&call)?, form.note).await.map_err(refuse)
+            alerts.send_all_clear(&identify_author(&call), parse_id(&call)?, form.note).await.map_err(refuse)
         })
         .awaiting(ACKNOWLEDGE, async |alerts, call, ()| {
             alerts.acknowledge(&AlertAuthor::operator(), parse_id(&call)?).await.map_err(refuse)
@@ -158,8 +158,8 @@ fn sending_routes(alerts: Arc<AlertService>) -> Router {
         .awaiting(SEND_EARLY_WARNING, async |alerts, call, form| {
             alerts.send_early_warning(&AlertAuthor::operator(), parse_id(&call)?, form).await.map_err(refuse)
         })
-        .awaiting(SEND_MESSAGE, async |alerts, _, form| {
-            alerts.send_message(&AlertAuthor::operator(), form).await.map_err(refuse)
+        .awaiting(SEND_MESSAGE, async |alerts, call, form| {
+            alerts.send_message(&identify_author(&call), form).await.map_err(refuse)
         })
         .awaiting(OPEN_CASE, async |alerts, call, form| {
             publish_draft(&alerts, call, alerts.draft_case(&form).map_err(refuse)?).await
@@ -174,6 +174,10 @@ fn sending_routes(alerts: Arc<AlertService>) -> Router {
 async fn publish_draft(alerts: &AlertService, call: Call, draft: PublishDraft) -> Result<PublishResponse, ApiError> {
     let DraftMode { dry_run } = call.parse_query()?;
     Ok(alerts.publisher.publish(call.caller.uid, draft.document, PublishQuery { dry_run, ..draft.query }).await?)
+}
+
+fn identify_author(call: &Call) -> AlertAuthor {
+    AlertAuthor::operator().with_user(call.caller.uid)
 }
 
 fn operator_reader(alerts: &AlertService) -> Reader<'_> {

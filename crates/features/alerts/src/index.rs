@@ -68,6 +68,11 @@ impl AlertRow {
         self.handle.object.uuid
     }
 
+    /// Whether it is an alert of this hub that still needs, or never got, a second person's approval.
+    pub(crate) fn is_unsent(&self) -> bool {
+        self.own && self.recipients.is_empty() && self.warns_of.is_none() && self.handle.object.version.0 == 1
+    }
+
     pub(crate) fn is_open_past_deadline(&self, now: u64) -> bool {
         !self.cleared && self.acknowledge_by.is_some_and(|deadline| deadline <= now)
     }
@@ -131,7 +136,10 @@ impl AlertIndex {
 
     pub(crate) fn has_version(&self, handle: &ObjectHandle) -> bool {
         let id = &handle.object.uuid;
-        let known = self.alerts.get(id).map(|row| &row.handle).or(self.messages.get(id).map(|row| &row.handle));
+
+        // An alert that waited for approval gets its recipients without a new version.
+        let alert = self.alerts.get(id).filter(|row| !row.is_unsent());
+        let known = alert.map(|row| &row.handle).or(self.messages.get(id).map(|row| &row.handle));
         known.is_some_and(|known| known.object == handle.object)
     }
 

@@ -68,7 +68,7 @@ impl AlertService {
         }
 
         let mut steps = Vec::new();
-        if row.own {
+        if row.own && !row.is_unsent() {
             steps.push(build_step_record(row, classify_sending_step(row)));
         }
 

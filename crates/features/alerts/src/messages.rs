@@ -421,6 +421,7 @@ fn merge_send_results(result: &mut AlertSendResult, other: AlertSendResult) {
     result.recipients.extend(other.recipients);
     result.recipients.sort();
     result.queued.extend(other.queued);
+    result.waiting = result.waiting.or(other.waiting);
     result.warnings.extend(other.warnings);
 }
 

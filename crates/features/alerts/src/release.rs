@@ -8,12 +8,12 @@ use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::PlannedPublish;
 use cresset_hub::publish::queued::{QueueReason, QueuedRecipient};
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::LeafState;
+use cresset_hub::publish::response::{LeafState, Outcome};
 use cresset_interop::Warning;
 use cresset_interop::alert::FieldErrors;
 use cresset_policy::Addressing;
 use cresset_policy::plan::{HeldUnit, HubPlan};
-use cresset_protocol::ids::HubId;
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::object::marking::Marking;
 use serde::Serialize;
 
@@ -26,6 +26,7 @@ use crate::views::{AlertSendResult, HubName};
 /// An alert or message whose recipients policy has determined, but which is not sent yet.
 pub(crate) struct AlertRelease {
     pub(crate) planned: PlannedPublish,
+    document: Vec<u8>,
     parameters: PublishParameters,
 }
 
@@ -64,7 +65,7 @@ impl AlertService {
         let document = serde_json::to_vec(document).map_err(ServiceError::internal)?;
         let planned = self.publisher.plan_with_minimum_marking(&document, floor, &parameters)?;
 
-        // Alerts have no review queue, so the author gets an error and can correct the text.
+        // The author can correct the text sooner than a reviewer could answer.
         if planned.plan.releases_nothing() {
             for warning in &planned.parsed.warnings {
                 if let Warning::Sign { place, sign, .. } = warning {
@@ -73,7 +74,7 @@ impl AlertService {
                 }
             }
         }
-        Ok(AlertRelease { planned, parameters })
+        Ok(AlertRelease { planned, document, parameters })
     }
 
     pub(crate) fn check_has_recipients(&self, release: &AlertRelease) -> Result<(), ServiceError> {
@@ -88,7 +89,7 @@ impl AlertService {
         }))
     }
 
-    /// Publishes the release. Units that no other hub may receive are still stored locally.
+    /// Publishes the release, or lets it wait for a second person. Units that no other hub may receive are still stored locally.
     pub(crate) fn publish_release(
         &self,
         author: &AlertAuthor,
@@ -96,28 +97,47 @@ impl AlertService {
     ) -> Result<AlertSendResult, ServiceError> {
         let id = release.planned.plan.object;
         let version = release.planned.plan.version.0;
-        let recipients = self.list_sorted_hub_names(release.recipients());
-        let mut queued = self.publisher.find_disconnected_recipients(&release.planned);
+        let mut recipients = self.list_sorted_hub_names(release.recipients());
         let warnings = self.describe_withheld_parts(&release);
 
-        let AlertRelease { mut planned, parameters } = release;
-        planned.store_unreleased = true;
-        if self.publisher.release_now(planned, &parameters)? == Some(LeafState::Pending) {
-            // Those that are not queued for another reason wait for the signature.
+        let AlertRelease { planned, document, parameters } = release;
+        let published = self.publisher.release_or_wait(document, planned, &parameters, author.user())?;
+        let waiting = if published.outcome == Outcome::Waiting { published.waiting } else { None };
+        let mut queued = published.queued;
+        if waiting.is_some() {
+            recipients.clear();
+            queued.clear();
+        } else {
+            self.record_sending(author, &id);
+        }
+
+        // Those that are not queued for another reason wait for the signature.
+        if published.release.is_some_and(|leaf| leaf.state == LeafState::Pending) {
             for HubName { country, domain } in recipients.iter().cloned() {
                 if !queued.iter().any(|hub| hub.domain == domain) {
                     queued.push(QueuedRecipient { country, domain, reason: QueueReason::Unsigned });
                 }
             }
         }
+        Ok(AlertSendResult { id: id.hyphenated(), version, recipients, queued, waiting, warnings })
+    }
 
-        // The alert is already sent, so do not return an error. The background task logs any missing steps.
-        let recorded =
-            self.reader(author).write_access_log_entry(AccessAction::Published, &id).map_err(ServiceError::from);
+    /// Publishes a receipt or an acknowledgement. Those say when something happened, so they never wait for a person.
+    pub(crate) fn publish_reply(&self, author: &AlertAuthor, release: AlertRelease) -> Result<(), ServiceError> {
+        let AlertRelease { mut planned, parameters, .. } = release;
+        let id = planned.plan.object;
+        planned.store_unreleased = true;
+        self.publisher.release_now(planned, &parameters)?;
+        self.record_sending(author, &id);
+        Ok(())
+    }
+
+    /// The object is already sent, so a failure is no error. The background task logs any missing steps.
+    fn record_sending(&self, author: &AlertAuthor, id: &ObjectUuid) {
+        let recorded = self.reader(author).write_access_log_entry(AccessAction::Published, id).map_err(ServiceError::from);
         if let Err(error) = recorded.and(self.log_pending_alert_steps()) {
             tracing::warn!(object = %id.hyphenated(), %error, "the alert was sent, but not all of its records could be written yet");
         }
-        Ok(AlertSendResult { id: id.hyphenated(), version, recipients, queued, warnings })
     }
 
     /// Describes what is withheld from the intended recipients and why, with one sentence per field and reason.
@@ -172,7 +192,7 @@ impl AlertRelease {
 
 fn describe_withholding_reason(unit: &HeldUnit) -> String {
     match unit.rules.first() {
-        // The rule's own text promises a review, but alerts have no review queue.
+        // The rule's own text promises a review, but only the author can change an alert.
         Some(rule) if rule.id == "unknown-role-review" => {
             "it may identify a person or an internal host; leave that out, or put it in a related object".to_owned()
         }

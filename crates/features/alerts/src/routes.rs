@@ -102,7 +102,7 @@ async fn list_alerts(State(alerts): Service, caller: Caller, query: FilterQuery)
 ///
 /// A 400 response lists each invalid `field` with its `reason` in `fields`.
 #[utoipa::path(post, path = "/alerts", tag = "Alerts", request_body = AlertForm,
-    responses((status = 200, description = "`id`, `recipients`, in `queued` those that are not connected, and in `warnings` what policy withheld.", body = Object))
+    responses((status = 200, description = "`id`, `recipients`, in `queued` those that are not connected, `waiting` if it needs a second person, and in `warnings` what policy withheld.", body = Object))
 )]
 async fn send_alert(State(alerts): Service, caller: Caller, body: Body) -> Reply {
     let author = AlertAuthor::from_account(&caller);

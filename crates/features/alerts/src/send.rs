@@ -103,7 +103,8 @@ impl AlertService {
         let warnings = vec!["an alert with this id was sent before; nothing was sent again".to_owned()];
         let recipients = self.list_sorted_hub_names(&row.recipients);
         let queued = self.publisher.find_unacknowledged_recipients(id).map_err(ServiceError::from)?;
-        Ok(AlertSendResult { id: entry.id, version: entry.version, recipients, queued, warnings })
+        let waiting = self.publisher.review().find_unsent(id).map_err(ServiceError::from)?.map(|(number, _)| number.0);
+        Ok(AlertSendResult { id: entry.id, version: entry.version, recipients, queued, waiting, warnings })
     }
 
     /// Sends the next version of an open alert of this hub. `build_next` makes it from the current version.
@@ -225,7 +226,7 @@ impl AlertService {
 
         let release = self.plan_reply_with_amber_fallback(&row, MessageKind::Receipt)?;
         self.check_has_recipients(&release)?;
-        self.publish_release(&AlertAuthor::service(), release).map(|_| true)
+        self.publish_reply(&AlertAuthor::service(), release).map(|()| true)
     }
 
     fn acknowledge_alert_idempotently(
@@ -254,7 +255,7 @@ impl AlertService {
 
         // Stored first, so that no acknowledgement is ever shown under an earlier person's name.
         self.acknowledgers.commit(entry.id, Some(author.principal().account.to_string().into_bytes()))?;
-        self.publish_release(author, release)?;
+        self.publish_reply(author, release)?;
         self.find_entry(&reader, id)?.ok_or_else(alert_not_found_error)
     }
 

@@ -63,7 +63,7 @@ pub fn describe_recipients(queued: &[QueuedRecipient]) -> Vec<String> {
 
 impl Publisher {
     /// The recipients of a plan that are not connected now.
-    pub fn find_disconnected_recipients(&self, planned: &PlannedPublish) -> Vec<QueuedRecipient> {
+    pub(super) fn find_disconnected_recipients(&self, planned: &PlannedPublish) -> Vec<QueuedRecipient> {
         let connected = self.connected_hubs();
         // The content of an attachment comes only from its origin.
         let has_relay = !connected.is_empty() && planned.parsed.object.media_type != ATTACHMENT_MEDIA_TYPE;

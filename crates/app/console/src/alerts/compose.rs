@@ -5,7 +5,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use cresset_alerts::{
-    AlertAuthor, AlertEntry, AlertError, AlertForm, AlertService, EarlyWarningDraft, EarlyWarningForm, UpdateForm,
+    AlertEntry, AlertError, AlertForm, AlertService, EarlyWarningDraft, EarlyWarningForm, UpdateForm,
 };
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render_with_status, text};
 
@@ -45,7 +45,7 @@ pub(super) async fn send_alert(State(alerts): Alerts, viewer: Viewer, Form { mut
     viewer.require_operator()?;
 
     let alert = read_alert_form(&fields);
-    let author = AlertAuthor::from_console_account(&viewer.account);
+    let author = forms::identify_author(&viewer);
     match alerts.send(&author, alert).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
         Err(error) => {
@@ -100,7 +100,7 @@ pub(super) async fn update_alert(
         return render_update_form(&viewer, entry, fields);
     }
 
-    let author = AlertAuthor::from_console_account(&viewer.account);
+    let author = forms::identify_author(&viewer);
     match alerts.send_update(&author, parse_object_id(&id)?, read_update_form(&fields)).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent, entry.path()),
         Err(error) => add_form_error(&mut fields, error).and_then(|()| render_update_form(&viewer, entry, fields)),
@@ -139,7 +139,7 @@ pub(super) async fn send_all_clear(
         return render_update_form(&viewer, entry, fields);
     }
 
-    let author = AlertAuthor::from_console_account(&viewer.account);
+    let author = forms::identify_author(&viewer);
     let reason = fields.text_area("reason");
     match alerts.send_all_clear(&author, parse_object_id(&id)?, reason).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent, entry.path()),
@@ -219,7 +219,7 @@ pub(super) async fn send_early_warning(
     let note = fields.text_area("note");
     let warning = EarlyWarningForm { title: fields.text("title").to_owned(), description, note };
     match alerts
-        .send_early_warning(&AlertAuthor::from_console_account(&viewer.account), parse_object_id(&id)?, warning)
+        .send_early_warning(&forms::identify_author(&viewer), parse_object_id(&id)?, warning)
         .await
     {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
@@ -236,7 +236,7 @@ async fn render_draft(
     alert: String,
     submitted: Option<FormFields>,
 ) -> PageResult {
-    let author = AlertAuthor::from_console_account(&viewer.account);
+    let author = forms::identify_author(&viewer);
     let id = parse_object_id(&alert)?;
     let draft = alerts.prepare_early_warning(&author, id, EarlyWarningForm::default()).await.map_err(to_page_error)?;
     let prepared = || {

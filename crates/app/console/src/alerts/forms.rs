@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use cresset_alerts::{AlertError, AlertKind, AlertSendResult, AlertService, SECTORS, Severity};
+use cresset_alerts::{AlertAuthor, AlertError, AlertKind, AlertSendResult, AlertService, SECTORS, Severity};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::publish::queued;
@@ -18,9 +18,20 @@ pub(super) type Alerts = State<Arc<AlertService>>;
 /// Select options as `(value, label)`.
 pub(crate) type SelectOptions = Vec<(String, String)>;
 
+pub(super) fn identify_author(viewer: &Viewer) -> AlertAuthor {
+    let person = viewer.sign_in.identify_person(&viewer.account.id);
+    AlertAuthor::from_console_account(&viewer.account).with_user(Some(person))
+}
+
 /// Redirects to `next`, whose page shows the warnings if there are any.
 pub(super) fn redirect_or_show_warnings(viewer: &Viewer, sent: AlertSendResult, next: String) -> PageResult {
     let warnings = [queued::describe_recipients(&sent.queued), sent.warnings].concat();
+    if sent.waiting.is_some() {
+        let remedy = "No other hub gets it until a colleague approves it in the inbox.".to_owned();
+        let lines = std::iter::once(remedy).chain(warnings.iter().map(text::capitalise_first_letter)).collect();
+        let notice = Notice { heading: "Waits for a second person".to_owned(), lines, is_warning: true };
+        return viewer.redirect_with_notice(&next, &notice);
+    }
     if warnings.is_empty() {
         return redirect_to(&next);
     }

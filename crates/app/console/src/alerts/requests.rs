@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, State};
-use cresset_alerts::{AlertAuthor, AlertFilter, AlertService, MessageEntry, MessageForm, MessageKind};
+use cresset_alerts::{AlertFilter, AlertService, MessageEntry, MessageForm, MessageKind};
 use cresset_matching::LocalMatches;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, render, render_with_status};
@@ -76,7 +76,7 @@ pub(super) async fn send_request(State(alerts): Alerts, viewer: Viewer, Form { m
         all_holders: false,
     };
 
-    match alerts.send_message(&AlertAuthor::from_console_account(&viewer.account), message).await {
+    match alerts.send_message(&forms::identify_author(&viewer), message).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent.clone(), format!("/alerts/requests/{}", sent.id)),
         Err(error) => add_form_error(&mut fields, error).and_then(|()| render_request_form(&viewer, fields)),
     }
@@ -107,7 +107,7 @@ pub(super) async fn send_answer(
         all_holders: fields.has("all_holders", "yes"),
     };
 
-    match alerts.send_message(&AlertAuthor::from_console_account(&viewer.account), message).await {
+    match alerts.send_message(&forms::identify_author(&viewer), message).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent, format!("/alerts/requests/{about}")),
         Err(error) => {
             add_form_error(&mut fields, error)?;

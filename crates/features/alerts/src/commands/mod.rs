@@ -5,14 +5,14 @@ mod cases;
 mod text;
 
 use cresset_api::client::ControlClient;
-use cresset_api::{CommandError, CommandResult, Output, files};
+use cresset_api::{CommandError, CommandResult, ExitCode, Output, files};
 use cresset_interop::alert::MessageKind;
 use serde_json::Value;
 
 use self::arguments::{AlertDetailArguments, MessageArguments, SendArguments, UpdateArguments};
 use crate::control;
 use crate::forms::{AlertForm, ClearForm, EarlyWarningForm, FORM_BYTES_MAX, MessageForm, SensorForm, UpdateForm};
-use crate::views::AlertFilter;
+use crate::views::{AlertFilter, AlertSendResult};
 
 pub use self::arguments::AlertCommand;
 pub use self::cases::{CaseCommand, NoteCommand, run_case_command, run_note_command};
@@ -46,7 +46,7 @@ pub fn run_alert_command(client: &ControlClient, command: &AlertCommand, output:
     match command {
         AlertCommand::Send(arguments) => {
             let sent = client.call(control::SEND_ALERT, &build_alert_form(arguments)?)?;
-            output.print_success(&sent, |sent| text::format_send_result("Alert", sent))
+            Ok(print_sent("Alert", &sent, output))
         }
         AlertCommand::List { open, limit } => {
             let alerts = client.call(control::LIST_ALERTS, &AlertFilter { open: *open, since: None, limit: *limit })?;
@@ -62,11 +62,11 @@ pub fn run_alert_command(client: &ControlClient, command: &AlertCommand, output:
         // An update and the closing all-clear are later versions of an alert that this hub has sent.
         AlertCommand::Update(arguments) => {
             let sent = client.call(control::UPDATE_ALERT.at(&arguments.id), &build_update_form(arguments)?)?;
-            output.print_success(&sent, |sent| text::format_send_result("Update of alert", sent))
+            Ok(print_sent("Update of alert", &sent, output))
         }
         AlertCommand::Clear { id, note } => {
             let sent = client.call(control::CLEAR_ALERT.at(id), &ClearForm { note: text_or_empty(note) })?;
-            output.print_success(&sent, |sent| text::format_send_result("All-clear for alert", sent))
+            Ok(print_sent("All-clear for alert", &sent, output))
         }
 
         // Pass an alert on to the EU's crisis networks. Without `--send`, this is only a preview.
@@ -126,7 +126,12 @@ fn send_or_preview_early_warning(
 
 fn send_message(client: &ControlClient, kind: MessageKind, form: &MessageForm, output: Output) -> CommandResult {
     let sent = client.call(control::SEND_MESSAGE, form)?;
-    output.print_success(&sent, |sent| text::format_send_result(text::message_kind_label(kind), sent))
+    Ok(print_sent(text::message_kind_label(kind), &sent, output))
+}
+
+fn print_sent(what: &str, sent: &AlertSendResult, output: Output) -> ExitCode {
+    output.print(sent, |sent| text::format_send_result(what, sent));
+    if sent.waiting.is_some() { ExitCode::Pending } else { ExitCode::Ok }
 }
 
 fn text_or_empty(text: &Option<String>) -> String {

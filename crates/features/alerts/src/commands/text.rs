@@ -24,6 +24,11 @@ pub(super) fn format_early_warning_result(sent: &AlertSendResult) -> String {
 }
 
 fn format_send_outcome(what: &str, sent: &AlertSendResult, without_hubs: &str) -> String {
+    if let Some(number) = sent.waiting {
+        let remedy = format!("Somebody else sends it with: cresset inbox approve review-{number} --reason TEXT");
+        return format!("{what} {} waits for a second person.\n{}{remedy}\n", sent.id, format_warnings(&sent.warnings));
+    }
+
     let mut reached = sent.recipients.clone();
     reached.retain(|hub| !sent.queued.iter().any(|queued| queued.domain == hub.domain));
     let mut clauses = Vec::from_iter(sent.recipients.is_empty().then(|| without_hubs.to_owned()));

@@ -78,6 +78,27 @@ async fn addresses_are_no_way_around_a_second_person() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_alert_that_needs_a_second_person_waits_and_is_sent_on_approval() {
+    let net = Net::start().await;
+    net.adopt(FOUR_EYES);
+    let author = operator().with_user(Some(1_001));
+    let sent = net.at.send(&author, form("amber", &["EE"])).await.unwrap();
+    net.sync();
+    net.at.settle();
+    assert!(sent.recipients.is_empty() && net.ee.listed().is_empty() && net.at.steps().is_empty());
+
+    let (number, _) = net.at.publisher.review().find_unsent(&id(&sent)).unwrap().unwrap();
+    assert_eq!(sent.waiting, Some(number.0));
+    for (approver, received) in [(1_001, 0), (1_002, 1)] {
+        block_in_place(|| net.at.publisher.approve_waiting(approver, &[number])).unwrap();
+        net.sync();
+        assert_eq!(net.ee.listed().len(), received);
+    }
+    net.at.settle();
+    assert_eq!(net.at.steps(), [(AlertStep::Sent, false)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_strict_alert_is_acknowledged_where_its_label_needs_a_second_person() {
     let net = Net::start().await;
     net.adopt(&FOUR_EYES.replace(r#""AMBER", "#, ""));

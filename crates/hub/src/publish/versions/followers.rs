@@ -9,7 +9,7 @@ use cresset_policy::{Addressing, Ceiling, MarkingClass, ReleaseAudit};
 use cresset_protocol::ids::{GroupId, HubId, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
 
-use super::history::{PublishedVersion, ReleaseRecord};
+use super::history::{PublishedVersion, ReleaseRecord, load_current_object_and_parameters};
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
@@ -98,9 +98,14 @@ impl Publisher {
         Ok(recipients)
     }
 
-    /// The options for a next version that the hub, or an alert's sender, makes from the current one.
+    /// The options for a next version that an alert's sender makes from the current one.
     pub fn load_follow_up_parameters(&self, id: &ObjectUuid) -> Result<PublishParameters, ServiceError> {
-        let (_, parameters) = super::history::load_current_object_and_parameters(self, id)?;
+        // It takes the place of a version that waits.
+        if let Some((_, waiting)) = self.review.find_unsent(id)? {
+            return Ok(waiting.order);
+        }
+
+        let (_, parameters) = load_current_object_and_parameters(self, id)?;
         self.limit_to_followers(id, parameters)
     }
 
