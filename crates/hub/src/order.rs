@@ -62,6 +62,9 @@ pub struct PublishParameters {
     /// For a follow-up: the only hubs that may get it. Its addressing is complete, and no standing rule adds to it.
     #[n(15)]
     pub followers: Option<BTreeSet<HubId>>,
+    /// The user number of the account that sends it. Once that is disabled, nothing of it leaves without a person.
+    #[n(16)]
+    pub account: Option<u32>,
     /// How the operator's options changed the document. Stored with each release decision table instead of here.
     #[cbor(skip)]
     pub amendments: EventAmendments,

@@ -53,7 +53,14 @@ impl AlertAuthor {
     pub fn external_recipient() -> Self {
         let client = Client { need_to_know: true, public_body: true, ..Client::new(ClientKind::Constituent) };
         let principal = Principal { client, ..Self::with_full_rights("early warning").principal };
-        Self { principal, publishes: false, handles_alerts: false, is_operator: false, user: None, source: String::new() }
+        Self {
+            principal,
+            publishes: false,
+            handles_alerts: false,
+            is_operator: false,
+            user: None,
+            source: String::new(),
+        }
     }
 
     /// The service itself, which indexes every alert and sends receipts.

@@ -142,7 +142,9 @@ fn reading_routes(alerts: Arc<AlertService>) -> Router {
 
 fn sending_routes(alerts: Arc<AlertService>) -> Router {
     Routes::new(alerts)
-        .awaiting(SEND_ALERT, async |alerts, call, form| alerts.send(&identify_author(&call), form).await.map_err(refuse))
+        .awaiting(SEND_ALERT, async |alerts, call, form| {
+            alerts.send(&identify_author(&call), form).await.map_err(refuse)
+        })
         .awaiting(UPDATE_ALERT, async |alerts, call, form| {
             alerts.send_update(&identify_author(&call), parse_id(&call)?, form).await.map_err(refuse)
         })

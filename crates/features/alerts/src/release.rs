@@ -134,7 +134,8 @@ impl AlertService {
 
     /// The object is already sent, so a failure is no error. The background task logs any missing steps.
     fn record_sending(&self, author: &AlertAuthor, id: &ObjectUuid) {
-        let recorded = self.reader(author).write_access_log_entry(AccessAction::Published, id).map_err(ServiceError::from);
+        let recorded =
+            self.reader(author).write_access_log_entry(AccessAction::Published, id).map_err(ServiceError::from);
         if let Err(error) = recorded.and(self.log_pending_alert_steps()) {
             tracing::warn!(object = %id.hyphenated(), %error, "the alert was sent, but not all of its records could be written yet");
         }

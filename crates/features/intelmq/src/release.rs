@@ -173,7 +173,13 @@ impl SpoolPublisher {
             batch.notify.map_or_else(|| Ok(Addressing::default()), |country| self.build_country_addressing(country))?;
         let media_type = Some(INTELMQ_MEDIA_TYPE.to_owned());
         let source = Some(account.source());
-        let parameters = PublishParameters { addressing, media_type, source, ..PublishParameters::default() };
+        let parameters = PublishParameters {
+            addressing,
+            media_type,
+            source,
+            account: Some(account.user_number()),
+            ..PublishParameters::default()
+        };
 
         let organisation = account.organisation.uuid;
         let claim = OwnershipClaim { organisation, object: batch.uuid, media_type: INTELMQ_MEDIA_TYPE, version: None };

@@ -26,7 +26,7 @@ mod terms;
 pub(crate) mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
@@ -133,6 +133,8 @@ struct RoomCoordinator {
     locks: ObjectLocks,
     /// Notified when something is added that leaves by itself.
     changed: Notify,
+    /// Lists whether each account is enabled, by its user number.
+    accounts: OnceLock<Box<dyn Fn() -> BTreeMap<u32, bool> + Send + Sync>>,
 }
 
 /// Plans, holds and releases the objects of this hub.

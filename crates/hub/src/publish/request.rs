@@ -55,6 +55,9 @@ pub struct PublishQuery {
     /// The connector or organisation that supplies the document; the operators if absent. No request can set it.
     #[serde(skip)]
     pub source: Option<String>,
+    /// The user number of the account that sends the request. No request can set it.
+    #[serde(skip)]
+    pub account: Option<u32>,
     /// For `publish_file`: the date for undated values in a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seen: Option<String>,

@@ -213,8 +213,11 @@ struct UnitRecipients {
 }
 
 impl UnitRecipients {
-    fn from_table(table: &ReleaseAudit, snapshot: &MembershipSnapshot) -> Self {
-        Self { class_by_unit: Vec::from_iter(table.unit_classes()), classes_by_hub: find_followers(table, snapshot) }
+    fn from_table(record: &ObjectRecord, table: &ReleaseAudit, snapshot: &MembershipSnapshot) -> Self {
+        Self {
+            class_by_unit: Vec::from_iter(table.unit_classes()),
+            classes_by_hub: find_followers(record, table, snapshot),
+        }
     }
 
     /// The hubs that got the unit at this position of the decision table.
@@ -268,8 +271,9 @@ impl SightingRoutes {
     ) -> Result<Self, ServiceError> {
         let (record, releases) = PublishedVersion::load_newest_record_and_releases(&service.publisher, event)?;
         let snapshot = service.membership.snapshot();
-        let tables =
-            Vec::from_iter(releases.iter().map(|release| UnitRecipients::from_table(&release.table, &snapshot)));
+        let tables = Vec::from_iter(
+            releases.iter().map(|release| UnitRecipients::from_table(&record, &release.table, &snapshot)),
+        );
         let recipients =
             |unit: usize| BTreeSet::from_iter(tables.iter().flat_map(|table| table.list_hubs_given_unit(unit)));
         Ok(Self { is_own: true, attributes: build_attribute_routes(service, &record, sighted, recipients)? })

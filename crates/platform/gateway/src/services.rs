@@ -1,5 +1,6 @@
 //! The hub services that are available to features.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_hub::access::{AccessService, DefaultPap};
@@ -51,6 +52,13 @@ impl GatewayContext {
             weak_accounts
                 .upgrade()
                 .map_or_else(|| no_names.clone(), |accounts| accounts.snapshot().names_exempt_from_blocking())
+        });
+
+        let weak_accounts = Arc::downgrade(&accounts);
+        hub.publisher.set_account_source(move || {
+            let Some(accounts) = weak_accounts.upgrade() else { return BTreeMap::new() };
+            let snapshot = accounts.snapshot();
+            snapshot.all().map(|account| (account.user_number(), account.is_enabled())).collect()
         });
 
         let access = AccessService::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, default_pap);

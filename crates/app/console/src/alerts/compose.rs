@@ -218,10 +218,7 @@ pub(super) async fn send_early_warning(
     let description = fields.text_area("description");
     let note = fields.text_area("note");
     let warning = EarlyWarningForm { title: fields.text("title").to_owned(), description, note };
-    match alerts
-        .send_early_warning(&forms::identify_author(&viewer), parse_object_id(&id)?, warning)
-        .await
-    {
+    match alerts.send_early_warning(&forms::identify_author(&viewer), parse_object_id(&id)?, warning).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent.clone(), format!("/alerts/{}", sent.id)),
         Err(error) => {
             add_form_error(&mut fields, error)?;

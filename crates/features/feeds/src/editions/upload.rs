@@ -102,6 +102,7 @@ pub(crate) async fn publish_edition(
     let query = PublishQuery {
         feed: Some(name),
         source: Some(caller.source()),
+        account: Some(caller.user_number()),
         label: params.label,
         pap: params.pap,
         title: params.title,

@@ -254,9 +254,11 @@ pub(super) async fn publish_or_submit_event(
 fn build_publish_response(api: &ApiState, path: &str, saved: SavedEvent) -> Json<Value> {
     let SavedEvent { event, state, release, .. } = saved;
     let warning = release.as_ref().and_then(|release| release.get("warning")?.as_str());
+    let has_hold = release.as_ref().and_then(|release| release.get("waits_for")) == Some(&json!(["hold"]));
     let message = match state {
         ContributionStatus::Submitted => "Event submitted: an operator of this hub will publish or reject it",
-        ContributionStatus::OnHold => "Event published: it will be sent when its hold ends",
+        ContributionStatus::OnHold if has_hold => "Event published: it will be sent when its hold ends",
+        ContributionStatus::OnHold => "Event accepted: it waits at this hub, for the cause in `waits_for`",
         _ => warning.unwrap_or("Event published without alerts"),
     };
 

@@ -189,7 +189,8 @@ async fn publish_and_report_status(
     caller: &Caller,
     document: PublishDocument,
 ) -> Result<(ContributionStatus, Value)> {
-    let parameters = PublishParameters { source: Some(caller.source()), ..PublishParameters::default() };
+    let account = Some(caller.user_number());
+    let parameters = PublishParameters { source: Some(caller.source()), account, ..PublishParameters::default() };
     let report = api.publisher.publish_from_gateway(document, parameters).await?;
     let state = if report.is_unsent() { ContributionStatus::OnHold } else { ContributionStatus::Published };
     Ok((state, build_release_section(&report)?))
@@ -358,7 +359,9 @@ fn render_release_section(report: &PublishResponse, object: &PublishedObject, re
         if !object.quality.is_empty() {
             fields.insert("advice".to_owned(), format_quality_advice(&object.quality).into());
         }
-        if recipients.is_empty() {
+        if report.is_unsent() {
+            fields.insert("waits_for".to_owned(), json!(object.causes));
+        } else if recipients.is_empty() {
             fields.insert("warning".to_owned(), format_local_only_warning(object).into());
         }
     }

@@ -203,7 +203,8 @@ impl TaxiiWriter {
         self.claim_ownership(owner.organisation, draft)?;
 
         if release != BundleReleaseMode::AfterReview {
-            let mut request = build_unattended_release_request(draft.native.clone(), draft.parameters.clone());
+            let parameters = PublishParameters { account: Some(account.user_number()), ..draft.parameters.clone() };
+            let mut request = build_unattended_release_request(draft.native.clone(), parameters);
 
             // The hold is a delay in which a publish can be cancelled. Zero skips it, and `None` takes the hub's
             // default.

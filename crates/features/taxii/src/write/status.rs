@@ -26,7 +26,7 @@ const EXPIRY_PAGE: usize = 256;
 #[schema(as = TaxiiStatus)]
 pub(crate) struct StatusResource {
     id: String,
-    /// `pending` while objects wait for an operator or for the end of a hold window, then `complete`.
+    /// `pending` while objects wait for an operator, a hold window or a signature, then `complete`.
     status: &'static str,
     request_timestamp: String,
     total_count: usize,
@@ -50,7 +50,7 @@ pub(crate) struct StatusResource {
 /// What has become of the document with a request's new objects.
 enum DocumentState {
     InReview,
-    OnHold,
+    Waiting,
     Published,
     Discarded,
 }
@@ -115,9 +115,10 @@ impl TaxiiStatusStore {
                 DocumentState::InReview => {
                     (&mut pendings, Some("The object waits for review by an operator of this hub."))
                 }
-
-                // Publishing is delayed, so that it can still be cancelled.
-                DocumentState::OnHold => (&mut pendings, Some("The object is released when its hold window ends.")),
+                DocumentState::Waiting => (
+                    &mut pendings,
+                    Some("The object waits at this hub, for its hold window, an approval or a signature."),
+                ),
                 DocumentState::Published => (&mut successes, note.as_deref()),
                 DocumentState::Discarded => (&mut failures, Some("An operator of this hub refused or cancelled it.")),
             };
@@ -153,6 +154,6 @@ impl TaxiiStatusStore {
         if !is_held && !self.context.publisher.list_known_versions(&uuid)?.is_empty() {
             return Ok(DocumentState::Published);
         }
-        Ok(if is_held { DocumentState::OnHold } else { DocumentState::Discarded })
+        Ok(if is_held { DocumentState::Waiting } else { DocumentState::Discarded })
     }
 }

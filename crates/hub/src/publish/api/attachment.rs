@@ -107,18 +107,14 @@ impl Publisher {
     /// The hubs that received the key of a local manifest and are still addressed. Releases whose record is lost are ignored.
     pub fn find_key_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
         let snapshot = self.membership.snapshot();
-        let find_holders = |table: &ReleaseAudit| {
-            let followers = find_followers(table, &snapshot);
-            find_key_recipients(table).into_iter().filter(move |hub| followers.contains_key(hub))
-        };
-
         let mut holders = BTreeSet::new();
         for record in
             load_own_versions(&self.catalog, id)?.iter().filter(|record| record.format == ATTACHMENT_MEDIA_TYPE)
         {
-            holders.extend(self.find_release_table(record)?.iter().flat_map(find_holders));
-            for release in history::load_history_releases(&self.store, record)? {
-                holders.extend(self.find_release_table(&release)?.iter().flat_map(find_holders));
+            for release in history::load_history_releases(&self.store, record)?.iter().chain([record]) {
+                let Some(table) = self.find_release_table(release)? else { continue };
+                let followers = find_followers(record, &table, &snapshot);
+                holders.extend(find_key_recipients(&table).into_iter().filter(|hub| followers.contains_key(hub)));
             }
         }
         Ok(holders)

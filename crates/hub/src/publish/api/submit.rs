@@ -253,6 +253,7 @@ impl Publisher {
             derived_from: query.derived_from.clone().map(Box::new),
             matchable: query.matchable,
             source: Some(query.source.as_deref().unwrap_or(OPERATORS).to_owned()),
+            account: query.account,
             ..PublishParameters::default()
         })
     }

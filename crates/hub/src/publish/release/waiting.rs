@@ -2,6 +2,7 @@
 //!
 //! Whatever leaves is planned and decided again, under the roster, policy and suppression list of that moment.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,6 +75,11 @@ impl Publisher {
         let mut entries = self.review.find_waiting(uuid)?;
         entries.retain(|(_, waiting)| waiting.version <= last);
         self.reject_waiting(&Vec::from_iter(entries.into_iter().map(|(number, _)| number)))
+    }
+
+    /// Tells the room whether each account is enabled, by its user number. What a disabled one has sent waits for a person.
+    pub fn set_account_source(&self, list_accounts: impl Fn() -> BTreeMap<u32, bool> + Send + Sync + 'static) {
+        self.room.accounts.get_or_init(|| Box::new(list_accounts));
     }
 
     /// Makes these entries wait for a person, if they would leave by themselves.
@@ -174,9 +180,16 @@ pub fn release_due(service: &Publisher) -> Result<Option<UnixSeconds>, ServiceEr
         return Ok(Some(UnixSeconds(now.0 + 1)));
     }
 
+    let accounts = LazyCell::new(|| service.room.accounts.get().map(|list_accounts| list_accounts()));
+    let mut disowned = Vec::new();
     for (number, waiting) in service.review.load_waiting(reached)? {
         if waiting.held_until().is_some_and(|end| now.0 > end.0.saturating_add(LATE_SECONDS_MAX)) {
             late.push(number);
+        } else if accounts.is_none() && waiting.order.account.is_some() {
+            // The hub has just started, and the accounts are not read yet.
+            retry_after(1);
+        } else if accounts.as_ref().is_some_and(|accounts| is_sender_disabled(&waiting, accounts)) {
+            disowned.push(number);
         } else if waiting.causes.iter().all(|cause| has_ended(service, &waiting, cause)) {
             due.push(number);
         } else {
@@ -184,6 +197,7 @@ pub fn release_due(service: &Publisher) -> Result<Option<UnixSeconds>, ServiceEr
         }
     }
     service.stop_waiting(&late, "it was due more than an hour ago, while this hub was down or unable to release")?;
+    service.stop_waiting(&disowned, "the account that sent it was disabled or removed")?;
 
     if !due.is_empty()
         && (service.check_may_publish().is_err()
@@ -192,6 +206,13 @@ pub fn release_due(service: &Publisher) -> Result<Option<UnixSeconds>, ServiceEr
         retry_after(RETRY_SECONDS);
     }
     Ok(next)
+}
+
+/// A publisher who is no account is a Unix user.
+fn is_sender_disabled(waiting: &Waiting, accounts: &BTreeMap<u32, bool>) -> bool {
+    let is_removed = waiting.order.account.is_some_and(|account| !accounts.contains_key(&account));
+    let sender = waiting.order.account.or(waiting.publisher);
+    is_removed || sender.is_some_and(|sender| accounts.get(&sender) == Some(&false))
 }
 
 /// Whether a cause has ended by itself. A clock that jumps ahead ends none.

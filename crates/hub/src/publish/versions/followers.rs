@@ -8,15 +8,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_policy::{Addressing, Ceiling, MarkingClass, ReleaseAudit};
 use cresset_protocol::ids::{GroupId, HubId, ObjectUuid};
 use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::objects::ObjectRecord;
 
 use super::history::{PublishedVersion, ReleaseRecord, load_current_object_and_parameters};
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
-use crate::order::PublishParameters;
+use crate::order::{PublishParameters, Terms};
 use crate::publish::Publisher;
 
-/// The hubs that get the follow-ups of one release, each with the marking classes that it may hear more about.
-pub(crate) fn find_followers(table: &ReleaseAudit, snapshot: &MembershipSnapshot) -> BTreeMap<HubId, BTreeSet<u32>> {
+/// The hubs that get the follow-ups of one release of `record`, each with the marking classes that it may hear more about.
+pub(crate) fn find_followers(
+    record: &ObjectRecord,
+    table: &ReleaseAudit,
+    snapshot: &MembershipSnapshot,
+) -> BTreeMap<HubId, BTreeSet<u32>> {
+    // An earlier follow-up may have named a group's members one by one. The terms still have the group.
+    let addressing = match Terms::of(record) {
+        Some(terms) if !terms.addressing.groups.is_empty() => terms.addressing,
+        _ => PublishParameters::from_release_audit(table, None).addressing,
+    };
+
     let mut followers = BTreeMap::new();
     for (position, recipient) in table.recipients.iter().enumerate() {
         let Some(member) = snapshot.roster.hub(&recipient.hub) else { continue };
@@ -25,7 +36,7 @@ pub(crate) fn find_followers(table: &ReleaseAudit, snapshot: &MembershipSnapshot
         let mut classes = table.released_classes(position);
         classes.retain(|number| {
             let class = table.classes.get(*number as usize);
-            class.is_some_and(|class| is_addressed(table, class, &recipient.hub, &groups))
+            class.is_some_and(|class| is_addressed(&addressing, class, &recipient.hub, &groups))
         });
         if table.container_class().is_some_and(|container| classes.contains(&container)) {
             followers.insert(recipient.hub, classes);
@@ -35,13 +46,13 @@ pub(crate) fn find_followers(table: &ReleaseAudit, snapshot: &MembershipSnapshot
 }
 
 /// Whether a hub that was given a class, and is in these `groups` now, is still among those for whom it was meant.
-fn is_addressed(table: &ReleaseAudit, class: &MarkingClass, hub: &HubId, groups: &BTreeSet<GroupId>) -> bool {
+fn is_addressed(addressing: &Addressing, class: &MarkingClass, hub: &HubId, groups: &BTreeSet<GroupId>) -> bool {
     if class.groups.as_ref().is_some_and(|allowed| allowed.is_disjoint(groups)) {
         return false;
     }
 
-    let needs_no_address = !table.situation.only && (class.tlp <= Tlp::Green || class.groups.is_some());
-    needs_no_address || table.named.contains(hub) || !table.situation.addressed_groups.is_disjoint(groups)
+    let needs_no_address = !addressing.only && (class.tlp <= Tlp::Green || class.groups.is_some());
+    needs_no_address || addressing.to.contains(hub) || !addressing.groups.is_disjoint(groups)
 }
 
 /// Replaces an addressing that reaches other hubs than `followers`. `None` if the one in `table` does not.
@@ -85,7 +96,7 @@ impl Publisher {
         let mut recipients = BTreeMap::new();
         for ReleaseRecord { table, .. } in &published.releases {
             let Some(unit_class) = table.unit_classes().nth(position) else { continue };
-            for (hub, classes) in find_followers(table, &snapshot) {
+            for (hub, classes) in find_followers(&published.record, table, &snapshot) {
                 if !classes.contains(&unit_class) {
                     continue;
                 }
@@ -117,10 +128,11 @@ impl Publisher {
         let snapshot = self.membership.snapshot();
         parameters.addressing.to.retain(|hub| snapshot.roster.hub(hub).is_some());
 
-        // A named hub counts even if a restore has lost the record of what it got.
-        let mut followers = parameters.addressing.to.clone();
-        for release in PublishedVersion::load_newest_record_and_releases(self, id)?.1 {
-            followers.extend(find_followers(&release.table, &snapshot).into_keys());
+        // If a restore has lost the records, the addressing names the hubs that are known to have it.
+        let (record, releases) = PublishedVersion::load_newest_record_and_releases(self, id)?;
+        let mut followers = if releases.is_empty() { parameters.addressing.to.clone() } else { BTreeSet::new() };
+        for release in releases {
+            followers.extend(find_followers(&record, &release.table, &snapshot).into_keys());
         }
         Ok(PublishParameters { followers: Some(followers), ..parameters })
     }

@@ -23,6 +23,7 @@ use crate::publish::{PublishError, Publisher};
 
 /// The newest version of a local object.
 pub struct PublishedVersion {
+    pub(super) record: ObjectRecord,
     pub units: Units,
     media_type: String,
     /// `None` if it is imported.
@@ -77,7 +78,7 @@ impl PublishedVersion {
         let is_imported = view.share().origin_proof.is_some();
         let native_digest = if is_imported { None } else { Some(*view.native_digest().ok_or_else(incomplete)?) };
         let media_type = view.share().media_type.clone();
-        Ok(Self { units: reorder_container_first(view.units()), media_type, native_digest, releases })
+        Ok(Self { record: newest, units: reorder_container_first(view.units()), media_type, native_digest, releases })
     }
 
     /// The object with its released markings, and its last addressing.

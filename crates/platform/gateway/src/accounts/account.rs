@@ -11,6 +11,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use cresset_crypto::{RandomnessError, random_secret};
 use cresset_hub::access::{AccountId, Principal};
 use cresset_hub::activity::KeyId;
+use cresset_hub::log::two_person::derive_user_number;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::assets::Assets;
 use cresset_policy::input::Sector;
@@ -225,6 +226,11 @@ impl Account {
             return self.name.replacen('/', ":", 1);
         }
         format!("account:{}", self.organisation.name)
+    }
+
+    /// The number under which the hub records what it publishes.
+    pub fn user_number(&self) -> u32 {
+        derive_user_number(&self.id)
     }
 
     /// The account's identity for policy and the access log.

@@ -322,6 +322,25 @@ fn uuid_of(text: &str) -> ObjectUuid {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_a_disabled_account_has_on_hold_waits_for_a_person() {
+    let bench = Bench::configured(|config| config.publish.hold = 600).await;
+    let writer = bench.account(AccountKind::Person, &["publishes"]);
+    let added = bench.done(&writer, "/events/add", event(DRAFT, "Forged", "tlp:green")).await;
+    assert_eq!(added["Release"]["waits_for"], json!(["hold"]), "{added}");
+
+    let now = bench.alone.node.services.log.now();
+    for account in bench.accounts.snapshot().all() {
+        bench.accounts.update_account(&account.id, |account| account.disabled = Some(now)).unwrap();
+    }
+    bench.alone.pass(601);
+    let publisher = &bench.alone.node.services.publisher;
+    cresset_tasks::block_in_place(|| waiting::release_due(publisher)).unwrap();
+
+    let (_, waiting) = publisher.review().find_unsent(&uuid_of(DRAFT)).unwrap().unwrap();
+    assert!(waiting.stop_reason().unwrap().contains("disabled") && bench.out().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_its_author_corrects_while_it_is_on_hold_does_not_go_out() {
     let bench = Bench::configured(|config| config.publish.hold = 600).await;
     let writer = bench.account(AccountKind::Person, &["publishes"]);
