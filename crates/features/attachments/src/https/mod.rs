@@ -67,7 +67,6 @@ impl AttachmentRoutes {
         }
         let mut request = parse_upload_request(header_text(headers, METADATA), size).map_err(HttpError::bad_request)?;
         request.query.source = Some(caller.source());
-        request.query.account = Some(caller.user_number());
         let upload = self.attachments.uploads().begin_or_resume(owner, request).await.map_err(to_http_error)?;
         let location = [(LOCATION, format!("/attachments/uploads/{}", upload.id.hyphenated()))];
         Ok((StatusCode::CREATED, build_progress_headers(&upload), location).into_response())

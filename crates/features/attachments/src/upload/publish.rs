@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use cresset_hub::error::ServiceError;
+use cresset_hub::log::two_person::derive_user_number;
 use cresset_hub::publish::OwnershipClaim;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishResponse;
@@ -106,8 +107,12 @@ impl UploadService {
         }
 
         // If the client has stated the file's hash and the content differs, discard the upload and fail.
-        let (manifest, UploadSecret { key, upload, .. }) = self.build_manifest(guard)?;
+        let (manifest, UploadSecret { key, mut upload, .. }) = self.build_manifest(guard)?;
         self.verify_checksum_or_discard_upload(&manifest, options.sha256.as_deref())?;
+
+        if let Uploader::Account { account, .. } = uploader {
+            upload.query.account = Some(derive_user_number(&account));
+        }
 
         let publisher = &self.context.publisher;
         let item = self.get_or_open_session(guard)?.item.clone();
