@@ -8,8 +8,8 @@ use minicbor::{Decode, Encode};
 
 use super::rows::{EncodedRows, RowWriter};
 
-/// Raise this when all extracts become outdated: with a new layout, or when schemas or observables are read differently.
-const COMMON_REVISION: u8 = 1;
+/// Raise this when all extracts become outdated: with a new layout, or when schemas, observables or sectors are read differently.
+const COMMON_REVISION: u8 = 2;
 
 /// The extracts that a hub stores. The numbers are part of their keys, and [`ExtractId::of`] must accept them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
