@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::routing::get;
 use cresset_control::contacts::ContactEntry;
 use cresset_control::log::LogEntriesResponse;
-use cresset_gateway::{ConnectorDirection, HubInfo, TargetStatus};
+use cresset_gateway::{ConnectorDirection, TargetStatus};
 use cresset_hub::benign::{DeclarationStatus, HubSites};
 use cresset_hub::history::{HistoryProgress, OutgoingHistory};
 use cresset_hub::log::anchoring::AnchoringLevel;
@@ -17,6 +17,7 @@ use cresset_ui::{
     build_download_response, render, render_with_status,
 };
 
+use crate::alerts::forms::list_recipient_options;
 use crate::navigation;
 use crate::operations::{
     AccessEntry, HealthCheck, HealthLevel, Leaf, MemberHubRow, Operations, OperatorServices, PolicyInForce,
@@ -243,7 +244,7 @@ async fn show_policy(State(operations): Operations, viewer: Viewer, mut form: Fo
     let page = viewer.new_page(navigation::POLICY, "Policy");
 
     // The first hub is previewed until the viewer chooses one.
-    let hubs = list_other_hubs(hub);
+    let hubs = list_recipient_options(hub, hub.membership().roster.hubs().iter());
     let recipient = form.optional_text("recipient").or_else(|| hubs.first().map(|(domain, _)| domain.clone()));
 
     // Both calls block, so they run on another thread. The preview keeps its own result, so that the rules can be
@@ -268,17 +269,6 @@ async fn show_policy(State(operations): Operations, viewer: Viewer, mut form: Fo
         }
     };
     render_with_status(form.status(), &PolicyPage { page, form, hubs, previews, policy })
-}
-
-/// Lists the other hubs as `(domain, label)`, sorted by label.
-fn list_other_hubs(hub: &HubInfo) -> Vec<(String, String)> {
-    let roster = hub.membership().roster.clone();
-    let others = roster.hubs().iter().filter(|other| other.id != hub.id());
-    let mut hubs: Vec<_> = others
-        .map(|hub| (hub.domain.clone(), format!("{} ({})", look_up_country_name(hub.country), hub.domain)))
-        .collect();
-    hubs.sort_by(|a, b| a.1.cmp(&b.1));
-    hubs
 }
 
 const LEAVES: u64 = 25;

@@ -22,8 +22,8 @@ pub use components::{
     BarChartTable, ColumnChart, CountryShade, EuropeMap, PageTabs, Pager, Sparkline, StatusTone, Tab,
 };
 pub use frame::{
-    CSV, ConsoleSite, DraftStore, Form, FormFields, Layout, NavLink, Notice, Page, PageError, PageResult, Pivot,
-    PivotLinkCodec, Role, SecretPurpose, SessionSecret, Sessions, SignIn, Upload, ViewRequest, Viewer,
-    build_download_response, build_session_protected_router, keep_for_repeats, parse_local_path, parse_object_id,
-    redirect_to, render, render_with_status,
+    CSV, ConsoleSite, DraftStore, ExpiringValues, Form, FormFields, Layout, NavLink, Notice, Page, PageError,
+    PageResult, Pivot, PivotLinkCodec, Role, SecretPurpose, SessionSecret, Sessions, SignIn, Upload, ViewRequest,
+    Viewer, build_download_response, build_session_protected_router, keep_for_repeats, parse_local_path,
+    parse_object_id, redirect_to, render, render_with_status,
 };

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 pub use cresset_hub::text::format_origin_via_hub;
 use cresset_hub::text::{escape_untrusted, format_time_span};
+use cresset_interop::alert::SECTORS;
 use cresset_protocol::ids::UnixSeconds;
 
 /// Outlines of icons, one a line after its name.
@@ -134,6 +135,11 @@ pub fn humanise_format_name(name: &str) -> String {
 /// The name of a sector as people write it.
 pub fn humanise_sector_name(sector: impl Display) -> String {
     humanise_identifier(sector).replace("Ict ", "ICT ")
+}
+
+/// The sectors of alerts, each with its name for people.
+pub fn list_sector_options() -> Vec<(String, String)> {
+    SECTORS.iter().map(|sector| ((*sector).to_owned(), humanise_sector_name(sector))).collect()
 }
 
 /// The name of the country that shared something.

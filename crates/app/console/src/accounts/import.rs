@@ -1,8 +1,6 @@
 //! Imports constituents from CSV: a dry run, its confirmation, and the new keys as one download.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use askama::Template;
 use axum::extract::State;
@@ -11,10 +9,9 @@ use cresset_gateway::accounts::{Account, AccountAdmin, AccountError, Accounts, I
 use cresset_hub::access::AccountId;
 use cresset_ui::text::format_number;
 use cresset_ui::{
-    CSV, Form, FormFields, Notice, Page, PageError, PageResult, Upload, Viewer, build_download_response,
-    keep_for_repeats, render, render_with_status,
+    CSV, ExpiringValues, Form, FormFields, Notice, Page, PageError, PageResult, Upload, Viewer,
+    build_download_response, keep_for_repeats, render, render_with_status,
 };
-use parking_lot::Mutex;
 use uuid::Uuid;
 use zeroize::Zeroizing;
 
@@ -24,13 +21,17 @@ use crate::navigation;
 use crate::operations::derive_user_number;
 
 const LISTED_MAX: usize = 100;
+const FILES_MAX: usize = 8;
+const DOWNLOADS_MAX: usize = 1_000;
+const LIFETIME_S: u64 = 3_600;
 
 /// Uploaded files and generated keys, kept until the operator's next request.
 #[derive(Default)]
 pub(super) struct PendingImports {
-    files: OperatorCache<(Vec<u8>, ImportOptions)>,
-    /// Generated API keys, as CSV.
-    keys: OperatorCache<Zeroizing<String>>,
+    /// By the operator's account and the ticket of the dry run.
+    files: ExpiringValues<(Vec<u8>, ImportOptions), FILES_MAX, LIFETIME_S>,
+    /// Generated API keys as CSV, by the operator's account.
+    keys: ExpiringValues<Zeroizing<String>, DOWNLOADS_MAX, LIFETIME_S>,
 }
 
 #[derive(Template)]
@@ -38,7 +39,7 @@ pub(super) struct PendingImports {
 struct ImportPage {
     page: Page,
     form: FormFields,
-    keys: Option<String>,
+    has_keys: bool,
 }
 
 #[derive(Template)]
@@ -66,7 +67,7 @@ pub(super) async fn handle_import_form(
     match fields.text("action") {
         "import" => run_confirmed_import(&pending, &viewer, fields).await,
         "keys" => {
-            let keys = pending.keys.take(&viewer.account.id, fields.text("ticket")).ok_or_else(|| {
+            let keys = pending.keys.take(&viewer.account.id.to_string()).ok_or_else(|| {
                 PageError::bad_request("The keys were already downloaded, or the download expired after an hour.")
                     .with_hint("Import the file again, with new keys for the accounts that exist.")
             })?;
@@ -114,7 +115,8 @@ async fn stage_and_preview_import(
 
     // Keep the file in memory. The page gets a ticket, with which the operator confirms this very file without
     // uploading it again.
-    let ticket = pending.files.store_and_issue_ticket(viewer.account.id, (file, options));
+    let ticket = Uuid::new_v4().to_string();
+    pending.files.insert(format!("{}/{ticket}", viewer.account.id), (file, options));
     render(&DryRunPage {
         page: viewer.new_page(navigation::ACCOUNTS, "Dry run of the import"),
         report,
@@ -130,13 +132,13 @@ async fn run_confirmed_import(pending: &Arc<PendingImports>, viewer: &Viewer, mu
     let accounts = viewer.context().accounts.clone();
 
     // An operator has one slot for keys, so a second import would overwrite keys that cannot be shown again.
-    if pending.keys.ticket(&operator.id).is_some() {
+    if pending.keys.get(&operator.id.to_string()).is_some() {
         form.add_error("", "Download the keys of your last import first.");
         return render_form(pending, viewer, form);
     }
 
     // The form's ticket names the file that the dry run checked. Taking it prevents a second import.
-    let (file, options) = pending.files.take(&operator.id, form.text("ticket")).ok_or_else(|| {
+    let (file, options) = pending.files.take(&format!("{}/{}", operator.id, form.text("ticket"))).ok_or_else(|| {
         PageError::bad_request("This dry run was already confirmed, or has expired.").with_hint("Check the file again.")
     })?;
 
@@ -147,7 +149,7 @@ async fn run_confirmed_import(pending: &Arc<PendingImports>, viewer: &Viewer, mu
         dry_run_and_authorise_import(admin, &accounts, &operator, &file, &options)?;
         let mut report = admin.import_accounts_file(derive_user_number(&operator.id), file, &options)?;
         if report.keys > 0 {
-            shared.keys.store_and_issue_ticket(operator.id, Zeroizing::new(report.take_new_keys_as_csv()));
+            shared.keys.insert(operator.id.to_string(), Zeroizing::new(report.take_new_keys_as_csv()));
         }
         Ok(format!("Imported: {} new, {} updated", format_number(report.created), format_number(report.updated)))
     };
@@ -183,44 +185,6 @@ fn dry_run_and_authorise_import(
 
 fn render_form(pending: &PendingImports, viewer: &Viewer, form: FormFields) -> PageResult {
     let page = viewer.new_page(navigation::ACCOUNTS, "Import constituents");
-    let keys = pending.keys.ticket(&viewer.account.id);
-    render_with_status(form.status(), &ImportPage { page, form, keys })
-}
-
-const ENTRY_LIFETIME: Duration = Duration::from_secs(3_600);
-
-/// Carries one value per operator, such as an uploaded file, from one request to the next, in memory.
-struct OperatorCache<T>(Arc<Mutex<HashMap<AccountId, (String, T)>>>);
-
-impl<T> Default for OperatorCache<T> {
-    fn default() -> Self {
-        Self(Arc::default())
-    }
-}
-
-impl<T: Send + 'static> OperatorCache<T> {
-    /// Replaces the operator's entry, and returns the ticket needed to retrieve it.
-    fn store_and_issue_ticket(&self, owner: AccountId, value: T) -> String {
-        let ticket = Uuid::new_v4().to_string();
-        self.0.lock().insert(owner, (ticket.clone(), value));
-
-        let cache = Arc::downgrade(&self.0);
-        let expiring = ticket.clone();
-        cresset_tasks::spawn(async move {
-            tokio::time::sleep(ENTRY_LIFETIME).await;
-            drop(cache.upgrade().and_then(|cache| Self(cache).take(&owner, &expiring)));
-        });
-        ticket
-    }
-
-    fn ticket(&self, owner: &AccountId) -> Option<String> {
-        self.0.lock().get(owner).map(|(ticket, _)| ticket.clone())
-    }
-
-    /// Removes and returns the operator's entry if the ticket matches.
-    fn take(&self, owner: &AccountId, ticket: &str) -> Option<T> {
-        let mut entries = self.0.lock();
-        entries.get(owner).filter(|(known, _)| known == ticket)?;
-        entries.remove(owner).map(|(_, value)| value)
-    }
+    let has_keys = pending.keys.get(&viewer.account.id.to_string()).is_some();
+    render_with_status(form.status(), &ImportPage { page, form, has_keys })
 }

@@ -170,8 +170,7 @@ async fn an_import_has_a_dry_run_and_gives_its_keys_once() {
     let done = operator.get(done.header("location")).await;
     assert!(done.text().contains("Imported: 60 new, 0 updated"));
 
-    let ticket = ticket(&done);
-    let download = [("action", "keys"), ("ticket", ticket.as_str())];
+    let download = [("action", "keys")];
     for _double_click in 0..2 {
         assert_eq!(operator.press(&done.text(), "/accounts/import", &download).await.text().lines().count(), 61);
     }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use axum::extract::State;
-use cresset_alerts::{AlertAuthor, AlertError, AlertKind, AlertSendResult, AlertService, SECTORS, Severity};
+use cresset_alerts::{AlertAuthor, AlertError, AlertKind, AlertSendResult, AlertService, Severity};
 use cresset_gateway::HubInfo;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::publish::queued;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::text::{self, humanise_sector_name};
+use cresset_ui::text;
 use cresset_ui::{FormFields, Notice, PageError, PageResult, Viewer, redirect_to};
 
 pub(super) type Alerts = State<Arc<AlertService>>;
@@ -92,10 +92,6 @@ pub(super) fn severity_options() -> SelectOptions {
 pub(super) fn kind_options() -> SelectOptions {
     let kinds = AlertKind::ALL.iter().filter(|kind| !matches!(kind, AlertKind::Sensor | AlertKind::EarlyWarning));
     kinds.map(|kind| (kind.to_string(), cresset_alerts::name_alert_kind(*kind))).collect()
-}
-
-pub(crate) fn sector_options() -> SelectOptions {
-    SECTORS.iter().map(|sector| ((*sector).to_owned(), humanise_sector_name(sector))).collect()
 }
 
 /// The TLP options. The first is empty and displays the text `none`, so that no label is preselected.

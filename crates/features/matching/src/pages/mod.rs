@@ -11,8 +11,6 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use cresset_alerts::AlertAuthor;
 use cresset_gateway::{NavEntry, NavGroup};
-use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::{
     Form, FormFields, Page, PageError, PageResult, Viewer, parse_object_id, redirect_to, render_with_status, text,
@@ -78,7 +76,7 @@ async fn handle_submit_query(State(matching): Service, viewer: Viewer, Form { mu
             redirect_to(&format!("/matching/{}", id.hyphenated()))
         }
         Err(error) => {
-            show_error_in_form(&mut fields, error)?;
+            fields.add_service_error("", error)?;
             render_overview_page(matching, &viewer, fields).await
         }
     }
@@ -114,7 +112,7 @@ async fn handle_reveal(
         // Redirect to the query's page, so that a reload does not send the form again.
         Ok(_) => redirect_to(&format!("/matching/{}", id.hyphenated())),
         Err(error) => {
-            show_error_in_form(&mut fields, error)?;
+            fields.add_service_error("", error)?;
             render_query_page(&matching, &viewer, id, fields).await
         }
     }
@@ -166,15 +164,6 @@ async fn render_query_page(
     let page =
         viewer.new_page(MATCHING, format!("Query for {}", text::format_count_with_noun(query.values.len(), "value")));
     render_with_status(form.status(), &QueryPage { page, query, form, choices })
-}
-
-/// Shows correctable and temporary errors above the form, and returns all others.
-fn show_error_in_form(form: &mut FormFields, error: ServiceError) -> Result<(), PageError> {
-    if !matches!(error.kind, ErrorKind::Invalid | ErrorKind::Busy) {
-        return Err(error.into());
-    }
-    form.add_error("", text::capitalise_first_letter(error.problem().one_line()));
-    Ok(())
 }
 
 impl StatusBadge for Verdict {

@@ -11,9 +11,8 @@ use std::sync::Arc;
 use askama::Template;
 use axum::Router;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Redirect};
 use axum::routing::get;
-use cresset_alerts::{SECTORS, Severity};
+use cresset_alerts::Severity;
 use cresset_gateway::{NavEntry, NavGroup};
 use cresset_hub::access::AccountId;
 use cresset_hub::log::two_person::derive_user_number;
@@ -21,8 +20,8 @@ use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::log::events::ActionKind;
 use cresset_ui::text::{self, humanise_sector_name};
 use cresset_ui::{
-    Form, FormFields, Notice, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, render,
-    render_with_status,
+    Form, FormFields, Notice, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, redirect_to,
+    render, render_with_status,
 };
 
 use crate::channel::ChannelStatus;
@@ -218,7 +217,7 @@ impl ChannelPage {
             watch: subscription.watch,
             topics: topics.map(|topic| (topic.to_string(), topic_name(topic))).collect(),
             severities: std::iter::once((String::new(), "Any".to_owned())).chain(severities).collect(),
-            sectors: SECTORS.iter().map(|sector| ((*sector).to_owned(), humanise_sector_name(sector))).collect(),
+            sectors: text::list_sector_options(),
         })
     }
 }
@@ -336,7 +335,7 @@ async fn pass_on(State(notifier): Service, viewer: Viewer, Path(id): Path<String
             text,
         );
     }
-    Ok(Redirect::to(&format!("/alerts/{}/pass-on", id.hyphenated())).into_response())
+    redirect_to(&format!("/alerts/{}/pass-on", id.hyphenated()))
 }
 
 fn not_open_error() -> PageError {

@@ -2,6 +2,7 @@
 
 mod drafts;
 mod error;
+mod expiring;
 mod form;
 mod guard;
 mod http;
@@ -19,6 +20,7 @@ mod viewer;
 pub use self::page::{Layout, NavLink, Notice, Page, render, render_with_status};
 pub use drafts::DraftStore;
 pub use error::{PageError, PageResult};
+pub use expiring::ExpiringValues;
 pub use form::FormFields;
 pub use guard::build_session_protected_router;
 pub use http::{CSV, build_download_response, parse_local_path, parse_object_id, redirect_to};

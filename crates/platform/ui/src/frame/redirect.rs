@@ -41,7 +41,7 @@ impl Viewer {
     /// Redirects to `path`, whose page then shows the notice.
     pub fn redirect_with_notice(&self, path: &str, notice: &Notice) -> PageResult {
         let fields = FormFields::default().with_value("heading", &notice.heading).with_value("tone", notice.tone());
-        let fields = notice.lines.iter().fold(fields, |fields, line| fields.with_value("line", line));
+        let fields = fields.with_values("line", &notice.lines);
 
         match cresset_tasks::block_in_place(|| DraftStore::new(self.context()).save(&self.account.id, &fields)) {
             Ok(id) => redirect_to(&append_notice_id(path, &id)),

@@ -3,7 +3,7 @@
 //! Only the values are stored. Each view looks them up again, so it shows what the account may see now. No part of a log may be stored,
 //! so the first lines of its hits are kept in memory for a short time.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::io::{self, Read};
 use std::sync::Arc;
 
@@ -16,8 +16,9 @@ use axum::http::StatusCode;
 use cresset_interop::words::beginning;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{format_count_with_noun, format_number};
-use cresset_ui::{DraftStore, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render_with_status};
-use parking_lot::Mutex;
+use cresset_ui::{
+    DraftStore, ExpiringValues, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render_with_status,
+};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Duration, Instant, timeout};
@@ -103,14 +104,11 @@ pub(super) async fn show_stored_list(
     Extension(cache): Extension<Arc<ExcerptCache>>,
     query: FormFields,
 ) -> PageResult {
-    let drafts = DraftStore::new(viewer.context());
-    let account = viewer.account.id;
-    let stored_id = id.clone();
-    let stored = viewer.run_blocking_for_page(move || Ok(drafts.load(&account, &stored_id)?)).await?;
     let expired = || PageError::not_found().with_hint("A list is kept for a day, and only for the person who sent it.");
 
-    let form = stored.ok_or_else(expired)?.with_value("show", query.text("show"));
-    let excerpts = cache.get(&id);
+    let mut form = viewer.load_draft(&id).await?.ok_or_else(expired)?.with_value("show", query.text("show"));
+    form.take_all("draft");
+    let excerpts = cache.get(&id).unwrap_or_default();
     render_list(viewer, form, Some(id), excerpts).await
 }
 
@@ -120,8 +118,9 @@ async fn store_list(viewer: &Viewer, form: &FormFields) -> Result<Option<String>
         return Ok(None);
     }
 
-    let kept = form.pairs().filter(|(name, _)| !["show", "list"].contains(name));
-    let fields = kept.fold(FormFields::default(), |fields, (name, value)| fields.with_value(name, value));
+    let mut fields = form.clone();
+    fields.take_all("show");
+    fields.take_all("list");
     let earlier_id = form.text("list").to_owned();
     let drafts = DraftStore::new(viewer.context());
     let account = viewer.account.id;
@@ -401,30 +400,9 @@ async fn look_up_batch(viewer: &Viewer, request: LookupRequest, with_red: bool) 
     table.await.map_err(failed)
 }
 
-const LIFETIME: Duration = Duration::from_secs(30 * 60);
+const LIFETIME_S: u64 = 30 * 60;
 /// Logs whose lines are kept. Each has at most a few megabytes.
 const LOGS_MAX: usize = 8;
 
 /// By the id of the stored list, which only its account can open.
-#[derive(Default)]
-pub(super) struct ExcerptCache(Mutex<VecDeque<(String, Arc<[String]>)>>);
-
-impl ExcerptCache {
-    pub(super) fn insert(self: Arc<Self>, id: String, excerpts: Arc<[String]>) {
-        {
-            let mut logs = self.0.lock();
-            logs.truncate(LOGS_MAX - 1);
-            logs.push_front((id.clone(), excerpts));
-        }
-
-        cresset_tasks::spawn(async move {
-            tokio::time::sleep(LIFETIME).await;
-            self.0.lock().retain(|(kept, _)| *kept != id);
-        });
-    }
-
-    /// Empty once the lines are forgotten.
-    pub(super) fn get(&self, id: &str) -> Arc<[String]> {
-        self.0.lock().iter().find(|(kept, _)| kept == id).map(|(_, excerpts)| excerpts.clone()).unwrap_or_default()
-    }
-}
+pub(super) type ExcerptCache = ExpiringValues<Arc<[String]>, LOGS_MAX, LIFETIME_S>;

@@ -18,13 +18,12 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Reader, TimelineQuery};
-use cresset_interop::alert::SECTORS;
 use cresset_interop::short_name;
 use cresset_interop::topic::Topic;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
-use cresset_ui::text::{format_number, humanise_format_name, humanise_sector_name, look_up_country_name};
+use cresset_ui::text::{format_number, humanise_format_name, list_sector_options, look_up_country_name};
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render_with_status};
 
 use self::form::{add_field_error, build_export_response, parse_export_format, parse_search_request, run_query};
@@ -224,9 +223,7 @@ impl TextSearchPage {
             form,
             is_cleared,
             countries: prepend_any_option(sort_and_dedup_options(countries)),
-            sectors: prepend_any_option(sort_and_dedup_options(
-                SECTORS.iter().map(|sector| ((*sector).to_owned(), humanise_sector_name(sector))),
-            )),
+            sectors: prepend_any_option(sort_and_dedup_options(list_sector_options().into_iter())),
             formats: prepend_any_option(sort_and_dedup_options(
                 formats.map(|name| (name.to_owned(), humanise_format_name(name))),
             )),
