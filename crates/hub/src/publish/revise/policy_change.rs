@@ -301,6 +301,7 @@ impl Judge<'_> {
         let standing =
             resolver.address_by_shares(object.source.as_deref().unwrap_or(OPERATORS), &container, object.kind);
         table.situation.only = false;
+        table.situation.addressed_groups.clone_from(&standing.addressing.groups);
         table.ceiling = standing.addressing.ceiling;
 
         // A hub gets nothing without the container.
