@@ -320,13 +320,14 @@ impl Publisher {
 }
 
 impl PlannedPublish {
-    /// The limits that ask for a second person before others than this hub's own people read a version that no hub gets.
+    /// The limits that ask for a second person before others than this hub's own people read what no hub gets of a version.
     pub(super) fn list_unapproved_local_rules(&self, engine: &Engine) -> Vec<Arc<Rule>> {
         let table = &self.plan.audit;
-        let is_served = self.terms.as_ref().is_some_and(|terms| terms.reach != Reach::Kept);
+        let is_served =
+            !self.plan.releases_nothing() || self.terms.as_ref().is_some_and(|terms| terms.reach != Reach::Kept);
         let is_approved =
             table.approval.iter().any(|approval| approval.approvers.iter().any(|by| by.user != approval.publisher));
-        if !self.plan.releases_nothing() || !is_served || is_approved {
+        if !is_served || is_approved {
             return Vec::new();
         }
         engine.second_person_rules(&table.classes, &table.situation)

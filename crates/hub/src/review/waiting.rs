@@ -223,6 +223,13 @@ impl Waiting {
         self.causes.iter().map(Cause::name).chain(questions).collect()
     }
 
+    /// Whether it may replace a stored list or follow a withdrawal, unless `decided` is the group of that very cause.
+    /// A person who decides about something else has not seen that.
+    pub fn has_doubtful_predecessor(&self, decided: Option<&str>) -> bool {
+        let mut doubts = self.causes.iter().filter(|cause| matches!(cause, Cause::SameList(_) | Cause::Withdrawn));
+        doubts.any(|cause| decided != Some(cause.name().as_str()))
+    }
+
     /// Why it waits, in one line.
     pub fn describe(&self) -> String {
         let questions = self.questions.iter().map(|question| question.words.clone());

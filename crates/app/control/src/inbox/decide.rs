@@ -84,7 +84,7 @@ impl WaitingRoom {
         for (entry, item) in &selected {
             match (decision.verdict, entry) {
                 (Verdict::Approve, Entry::Case(_, ReviewQueueCase::Own(waiting))) => {
-                    match self.check_approver(decider, waiting, &decision.recipients) {
+                    match self.check_approver(decider, waiting, decision) {
                         Ok(()) => batch.push(item),
                         Err(error) => results.push((item, Err(error))),
                     }
@@ -138,10 +138,21 @@ impl WaitingRoom {
     }
 
     /// Applies the parts of the two-person rule that concern accounts, which the hub does not know.
-    fn check_approver(&self, decider: Decider, waiting: &Waiting, recipients: &Recipients) -> Result<(), ServiceError> {
-        if *recipients != Recipients::default() {
+    fn check_approver(
+        &self,
+        decider: Decider,
+        waiting: &Waiting,
+        decision: &InboxDecision,
+    ) -> Result<(), ServiceError> {
+        if decision.recipients != Recipients::default() {
             return Err(ServiceError::usage_error("an approval cannot change the recipients")
                 .with_hint("reject it, and publish it again"));
+        }
+
+        let group = decision.items.cause.as_deref();
+        if group.is_some() && waiting.has_doubtful_predecessor(group) {
+            return Err(ServiceError::usage_error(format!("it waits for more than this: {}", waiting.describe()))
+                .with_hint("approve it by its id"));
         }
         if !waiting.causes.iter().any(|cause| matches!(cause, Cause::SecondPerson(_))) {
             return Ok(());

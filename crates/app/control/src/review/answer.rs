@@ -175,6 +175,10 @@ fn require_answerable_case(case: &ReviewQueueCase, options: IntakeOptions, id: u
         return Err(ServiceError::usage_error("that is another hub's object; only its owner can correct it")
             .with_hint("use `cresset review approve` or `cresset review reject`"));
     };
+    if own.has_doubtful_predecessor(None) {
+        return Err(ServiceError::usage_error(format!("it waits as a whole: {}", own.describe()))
+            .with_hint(format!("first approve or reject it, as in `cresset inbox approve review-{id}`")));
+    }
     if options.distribution.is_some() && !own.has_distribution_question() {
         return Err(ServiceError::usage_error(
             "--distribution applies only to an operator's own file that is held because of its distribution",

@@ -105,7 +105,13 @@ impl Decision {
     fn check(&mut self, service: &Publisher, submission: Submission<'_>) -> Result<(), PublishError> {
         let planned = &mut self.planned;
         suppressed::check_content_and_inputs(planned)?;
-        if planned.causes.is_empty() && !submission.is_dry_run {
+
+        // An older version must not give out what a newer one restricts while that waits for a person.
+        let version = planned.plan.version;
+        let overtakes =
+            |(_, newer): &Numbered| newer.version > version && newer.is_unsent() && newer.leaves_at().is_none();
+        let is_outdated = submission.parameters.source.is_some() && self.earlier.iter().any(overtakes);
+        if planned.causes.is_empty() && !submission.is_dry_run && !is_outdated {
             return Ok(());
         }
 
@@ -116,7 +122,6 @@ impl Decision {
 
         // A feed offers the same version at every poll.
         let uuid = planned.plan.object;
-        let version = planned.plan.version;
         let needs_person = planned.causes.iter().any(|cause| cause.ends_at().is_none());
         if needs_person
             && submission.user.is_none()
@@ -128,7 +133,7 @@ impl Decision {
 
         let unsent = self.earlier.iter().filter(|(_, waiting)| waiting.is_unsent());
         let newest = unsent.map(|(_, waiting)| waiting.version).max().unwrap_or(version);
-        if newest > version && !planned.causes.is_empty() {
+        if newest > version && !self.is_repeat && (is_outdated || !planned.causes.is_empty()) {
             return Err(PublishError::OldVersion { uuid: uuid.hyphenated(), newest, offered: version });
         }
         Ok(())

@@ -231,6 +231,16 @@ async fn constituents_wait_for_the_second_person_although_no_hub_is_addressed() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_part_that_only_constituents_would_read_needs_the_second_person_too() {
+    let hub = Bench::start().await;
+    hub.adopt("[[limit]]\nid = 'amber'\nat_least = 'amber'\nsecond_person = true\n");
+
+    let object = hub.publish(1, &["green", "amber"], plain()).await;
+    assert_eq!(object.causes, ["second-person:amber"]);
+    assert_eq!(hub.readers(), [true, false, false, false]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_saved_plan_keeps_the_terms_that_were_stated() {
     let hub = Bench::start().await;
     hub.publish(1, &["green"], only_to("EE")).await;

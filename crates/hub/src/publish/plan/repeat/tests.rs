@@ -190,6 +190,10 @@ async fn an_edited_list_waits_until_somebody_says_what_it_is() {
     assert_eq!((edited.outcome, &edited.causes[..]), (Outcome::Waiting, &["same-list".to_owned()][..]));
     assert_eq!(version_of(&first), first.version);
 
+    let (_, waiting) = hub.services.publisher.review().list_waiting().unwrap().remove(0);
+    let doubts = [None, Some("second-person:energy"), Some("same-list")].map(|of| waiting.has_doubtful_predecessor(of));
+    assert_eq!(doubts, [true, true, false]);
+
     let new = publish(&hub, &list("GREEN", 0..3), json!({ "title": "Servers", "new": true })).await;
     assert!(new.outcome == Outcome::Shared && new.uuid != first.uuid);
     assert!(hub.services.publisher.review().list_waiting().unwrap().is_empty());
@@ -290,4 +294,19 @@ async fn only_a_copy_that_no_hub_got_yields_its_uuid() {
         (0..2).for_each(|_| replicate(&hub.services, &ee));
         assert_eq!(current(&ee, &original).unwrap().origin, owner, "{label}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_version_does_not_overtake_one_that_waits_for_a_person() {
+    let hub = TestHub::start(|_| ()).await;
+    let first = event(1, 100, "tlp:green", "tlp:green");
+    publish(&hub, &first, json!({})).await;
+
+    let held = publish(&hub, &event(1, 300, "tlp:green", "tlp:green"), json!({ "hold_s": 600 })).await;
+    let numbers = [QueueNumber(held.waiting.unwrap())];
+    block_in_place(|| hub.services.publisher.stop_waiting(&numbers, "a test")).unwrap();
+
+    let error = send(&hub, &event(1, 200, "tlp:green", "tlp:green"), json!({})).await.unwrap_err();
+    assert!(error.message.contains("is older"), "{error}");
+    assert_eq!(publish(&hub, &first, json!({})).await.outcome, Outcome::Unchanged);
 }
