@@ -193,11 +193,6 @@ impl Obligation {
         }
     }
 
-    /// Whether applying this obligation would remove or generalise any field of the unit.
-    pub fn concerns_in(self, schema: &dyn Schema, unit: &Unit) -> bool {
-        self.generalises(unit) || unit.attributes.iter().any(|field| self.drops_in(schema, unit, field))
-    }
-
     /// Whether this obligation blurs the unit's value. Attackers' identifiers always stay exact.
     fn generalises(self, unit: &Unit) -> bool {
         self.forms().is_some() && unit.marking.identifier_role > Some(IdentifierRole::Attacker)

@@ -114,7 +114,9 @@ fn find_minimal_change_sets(
     groups: &BTreeSet<GroupId>,
     budget: &mut SuggestionBudget,
 ) -> Vec<Vec<SuggestedChange>> {
-    let sorted_changes = list_distinct_changes(inputs, groups);
+    // Each candidate once, from least to most effort.
+    let candidates = BTreeSet::from_iter(inputs.iter().flat_map(|input| list_candidate_changes(input, groups)));
+    let sorted_changes = Vec::from_iter(candidates);
 
     // Try single changes first, then pairs, and so on. Each try uses up some of the budget.
     let mut solutions: Vec<Vec<SuggestedChange>> = Vec::new();
@@ -129,24 +131,12 @@ fn find_minimal_change_sets(
         }
 
         budget.0 -= 1;
-        if are_all_permitted_after_changes(engine, inputs, &changes) {
+        if inputs.iter().all(|input| engine.evaluate(&apply_changes(input, &changes)).is_permit()) {
             solutions.push(changes);
         }
     }
 
     solutions
-}
-
-/// Whether policy permits each of `inputs` once `changes` are applied to it.
-fn are_all_permitted_after_changes(engine: &Engine, inputs: &[DecisionInput], changes: &[SuggestedChange]) -> bool {
-    inputs.iter().all(|input| engine.evaluate(&apply_changes(input, changes)).is_permit())
-}
-
-/// Lists the candidate changes for all `inputs`, each once, from least to most effort.
-fn list_distinct_changes(inputs: &[DecisionInput], groups: &BTreeSet<GroupId>) -> Vec<SuggestedChange> {
-    let distinct: BTreeSet<SuggestedChange> =
-        inputs.iter().flat_map(|input| list_candidate_changes(input, groups)).collect();
-    distinct.into_iter().collect()
 }
 
 /// Returns whether `changes` has every kind of change in one of `solutions`, and so is not minimal.

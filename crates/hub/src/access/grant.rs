@@ -148,8 +148,7 @@ impl ReadGrant {
 
     /// Whether the object states PAP:AMBER anywhere, as opposed to having it for lack of a PAP.
     pub(crate) fn states_pap_amber(&self) -> bool {
-        let summary = &self.profile.summary;
-        summary.states_pap_amber || summary.may_state_pap_amber == Some(true)
+        self.profile.summary.states_pap_amber
     }
 
     /// Whether every visible unit is shown with its observation times.
@@ -179,7 +178,7 @@ impl ReadGrant {
         let creators = summary.authorship.iter().flat_map(|authorship| authorship.creator_classes.iter().copied());
         let tags = summary.tags.iter().filter(|tag| tag.on_container).map(|tag| tag.class);
         let mut classes = [summary.container, summary.title_class].into_iter().chain(creators).chain(tags);
-        // The summary of an earlier release does not say which units name the creator.
+        // An outline does not say which units name the creator.
         classes.any(|class| self.shows_tlp_red_class(class))
             || summary.authorship.is_none() && self.strictest_tlp() == Tlp::Red
     }

@@ -228,7 +228,7 @@ impl AccessService {
     pub(super) fn new_profile(
         &self,
         handle: &ObjectHandle,
-        mut summary: CatalogSummary,
+        summary: CatalogSummary,
     ) -> Result<Arc<ObjectProfile>, StoreError> {
         let snapshot = self.log.membership.snapshot();
         let imported_from = match handle.record.as_deref() {
@@ -240,18 +240,8 @@ impl AccessService {
             let country = imported_from.or_else(|| snapshot.roster.hub(&handle.origin).map(|hub| hub.country));
             country.map(|country| country.to_string()).unwrap_or_default()
         };
-        let mut default_pap =
+        let default_pap =
             if handle.is_draft() { None } else { self.default_pap.find_pap_amber_replacement(&summary, country) };
-
-        // An earlier release looked only at tags. Until the object is indexed again, it must say itself.
-        if default_pap.is_some() && summary.may_state_pap_amber.is_none() {
-            let view = self.catalog.open_if_readable(&handle.object)?;
-            let current = view.and_then(|view| CatalogSummary::from_units(view.units(), self.schema_of(&view)));
-            summary.may_state_pap_amber = current.map_or(Some(true), |current| current.may_state_pap_amber);
-            if summary.may_state_pap_amber == Some(true) {
-                default_pap = None;
-            }
-        }
 
         let kind = summary.kind.max(self.sources.kind_of(summary.source.as_deref()));
         Ok(Arc::new(ObjectProfile::new(handle, summary, kind, default_pap, imported_from)))
@@ -288,7 +278,7 @@ impl DefaultPap {
     ///
     /// A marking does not say whether its PAP:AMBER was stated or assumed, so an object that states it anywhere gets no default.
     fn find_pap_amber_replacement(&self, summary: &CatalogSummary, country: impl FnOnce() -> String) -> Option<Pap> {
-        if self.0.is_empty() || summary.states_pap_amber || summary.may_state_pap_amber == Some(true) {
+        if self.0.is_empty() || summary.states_pap_amber {
             return None;
         }
         let sources = [summary.source.as_deref().unwrap_or_default(), &summary.source_name, &country(), ANY];
@@ -367,8 +357,7 @@ mod tests {
         bundle(9, object, json!({ "object_marking_refs": markings }))
     }
 
-    /// Publishes the documents, and returns the PAP that `"*" = "green"` gives each stored object. The summary of an
-    /// earlier release must give the same.
+    /// Publishes the documents, and returns the PAP that `"*" = "green"` gives each stored object.
     async fn defaults_after(documents: &[(&str, Value)]) -> Vec<Option<Pap>> {
         defaults_after_labelling(None, documents).await
     }
@@ -392,12 +381,8 @@ mod tests {
         let access = AccessService::new(log.clone(), policy.clone(), catalog.clone(), Default::default(), default);
         let mut defaults = Vec::new();
         for record in catalog.scan(&Query::default()).map(Result::unwrap) {
-            let current = catalog.load_summary(&record).unwrap().unwrap();
-            let earlier = CatalogSummary { may_state_pap_amber: None, ..current.clone() };
-            let handle = ObjectHandle::from(record);
-            let [now, before] = [current, earlier].map(|it| access.new_profile(&handle, it).unwrap().default_pap);
-            assert_eq!(now, before);
-            defaults.push(now);
+            let summary = catalog.load_summary(&record).unwrap().unwrap();
+            defaults.push(access.new_profile(&ObjectHandle::from(record), summary).unwrap().default_pap);
         }
         defaults
     }

@@ -138,15 +138,12 @@ pub struct CatalogSummary {
     /// Whether it has tags that are not listed.
     #[n(7)]
     pub more_tags: bool,
-    /// Whether a tag states PAP:AMBER somewhere, so that it is not only assumed.
+    /// Whether a tag, field or STIX marking may state PAP:AMBER, so that it is not only assumed.
     #[n(8)]
     pub states_pap_amber: bool,
-    /// `None` in a summary that an earlier release stored.
+    /// `None` where it is not needed, as in an outline.
     #[n(9)]
     pub authorship: Option<Authorship>,
-    /// Whether any field or STIX marking may state PAP:AMBER. `None` in a summary that an earlier release stored.
-    #[n(10)]
-    pub may_state_pap_amber: Option<bool>,
 }
 
 /// Which marking classes hold an object's dates and creator, so that a reader who sees only some classes need not open it.
@@ -266,9 +263,8 @@ impl CatalogSummary {
             container,
             tags: tags.sorted.into_iter().map(|(_, tag)| tag).collect(),
             more_tags: tags.has_omitted,
-            states_pap_amber: states_pap_amber(schema, units),
+            states_pap_amber: names_pap_amber || states_pap_amber(schema, units) || markings_may_state_pap_amber(units),
             authorship: Some(authorship),
-            may_state_pap_amber: Some(names_pap_amber || markings_may_state_pap_amber(units)),
         })
     }
 

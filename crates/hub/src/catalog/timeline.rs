@@ -83,16 +83,8 @@ impl Catalog {
 
     /// All dates that a version states, without any policy applied.
     pub fn load_stated_dates(&self, record: &ObjectRecord) -> Result<StatedDates, StoreError> {
-        if let Some(authorship) = self.load_summary(record)?.and_then(|summary| summary.authorship) {
-            return Ok(authorship
-                .dates
-                .iter()
-                .map(|(_, dates)| *dates)
-                .fold(StatedDates::default(), StatedDates::merge));
-        }
-
-        let view = self.open_if_readable(&record.object)?;
-        Ok(view.map(|view| StatedDates::of(self.formats.schema(&record.format), view.units())).unwrap_or_default())
+        let authorship = self.load_summary(record)?.and_then(|summary| summary.authorship).unwrap_or_default();
+        Ok(authorship.dates.into_iter().map(|(_, dates)| dates).fold(StatedDates::default(), StatedDates::merge))
     }
 
     /// Narrows a query to the candidates for a period of reported time, as queries for consecutive periods of arrival.

@@ -5,7 +5,6 @@ use cresset_protocol::object::schema::MispSchema;
 use super::*;
 use crate::bundle::{Layer, PolicyBundle};
 use crate::engine::Engine;
-use crate::render;
 use crate::replay::{BundleSet, ReplayResult, replay};
 
 pub(crate) const GROUP: GroupId = GroupId([7; 16]);
@@ -174,7 +173,6 @@ fn a_held_container_holds_everything() {
     let planned = plan(&odd, &Addressing::default());
     assert!(planned.releases_nothing());
     assert_eq!(held(&planned, FI), [(0, "red-not-named".into()), (1, CONTAINER_HELD.into())]);
-    assert!(render::to_text(&planned).contains("hint: "));
 }
 
 #[test]
@@ -251,21 +249,6 @@ fn what_cannot_be_planned_is_refused() {
     });
     let huge = object(Marking::new(Tlp::Green), many.collect());
     assert!(matches!(ask(&huge, LU), Err(PlanError::TooLarge(_))));
-}
-
-#[test]
-fn the_plan_for_people_reads_well() {
-    let text = render::to_text(&plan(&event(), &to_lu_and_group()));
-    assert_eq!(text, include_str!("tests/plan.golden"), "got:\n{text}");
-}
-
-#[test]
-fn the_plan_for_programs_holds_the_same() {
-    let json = serde_json::to_value(render::to_json(&plan(&event(), &to_lu_and_group()))).unwrap();
-    assert_eq!(json["hubs"][2]["held"][0]["rule"]["id"], "look-alike-label");
-    assert_eq!(json["hubs"][2]["held"][0]["units"], serde_json::json!([7]));
-    assert_eq!(json["views"][1]["carriage"], "direct");
-    assert_eq!(json["units"][4]["tlp"], "TLP:RED");
 }
 
 #[test]

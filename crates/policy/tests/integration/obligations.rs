@@ -76,7 +76,7 @@ fn released(object: &CtiObject, obligation: Obligation) -> Vec<u8> {
     let leaves = |unit: &Unit| {
         let role = unit.marking.identifier_role.unwrap_or_default();
         let coarser = findings_in(&MispSchema, unit, role, &Victims::default()).coarser;
-        !obligation.concerns_in(&MispSchema, unit)
+        role == IdentifierRole::Attacker
             || obligation.forms().is_none()
             || Obligation::leave_a_form(&[obligation].into(), &coarser)
     };

@@ -175,14 +175,8 @@ impl AccessService {
         let Some(recipients) = self.load_recipients(record)? else { return Ok(None) };
 
         // Names what is left out, so that a new field of the summary separates groups. The title is not encoded.
-        let summary = CatalogSummary {
-            tags: Vec::new(),
-            more_tags: false,
-            authorship: None,
-            // Encoded only if true, so that the groups of an earlier release stay valid.
-            may_state_pap_amber: profile.summary.may_state_pap_amber.filter(|is_stated| *is_stated),
-            ..profile.summary.clone()
-        };
+        let summary =
+            CatalogSummary { tags: Vec::new(), more_tags: false, authorship: None, ..profile.summary.clone() };
         let inputs = codec::encode(&(record.origin, record.object.log, &record.format, summary, recipients));
         let digest = domain::AT_REST.digest(&[b"decision group", &inputs, terms.source.unwrap_or_default().as_bytes()]);
         let halves = digest.first_chunk().zip(digest.last_chunk());
