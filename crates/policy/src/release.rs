@@ -143,19 +143,11 @@ impl ReleaseAudit {
     /// # Errors
     /// Fails if the encoded table exceeds [`RELEASE_AUDIT_BYTES_MAX`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, ReleaseError> {
-        self.to_bytes_with(None)
+        self.to_record(None)
     }
 
-    /// Encodes the table, with the operator's overrides in an extension field. They do not affect decisions:
-    /// [`ReleaseAudit::from_bytes`] skips them, and [`Overrides::of_record`] reads them.
-    ///
-    /// # Errors
-    /// As [`ReleaseAudit::to_bytes`].
-    pub fn to_bytes_with(&self, overrides: Option<Overrides>) -> Result<Vec<u8>, ReleaseError> {
-        self.to_record(overrides.map(Interventions::from))
-    }
-
-    /// Like [`ReleaseAudit::to_bytes_with`], but also records how many restriction hints a reviewer resolved.
+    /// Encodes the table, with what operators and reviewers changed in an extension field. That does not affect decisions:
+    /// [`ReleaseAudit::from_bytes`] skips it, and [`Interventions::of_record`] reads it.
     ///
     /// # Errors
     /// As [`ReleaseAudit::to_bytes`].

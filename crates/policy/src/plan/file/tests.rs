@@ -105,7 +105,7 @@ fn overrides_travel_as_an_extension_of_record_and_plan() {
     let overrides = Overrides { label: Some(Tlp::Green), distribution: Some((1, 2)), ..Overrides::default() };
     let mut file = file();
     let table = &file.objects[0].table;
-    let record = table.to_bytes_with(Some(overrides)).unwrap();
+    let record = table.to_record(Some(overrides.into())).unwrap();
     assert_eq!((&ReleaseAudit::from_bytes(&record).unwrap(), Overrides::of_record(&record)), (table, Some(overrides)));
     assert_eq!(Overrides::of_record(&table.to_bytes().unwrap()), None);
 
