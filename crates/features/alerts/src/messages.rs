@@ -72,7 +72,8 @@ impl AlertService {
         };
         if let Some(subject) = &subject {
             self.check_label_and_audience(subject, label, &addressing)?;
-            addressing = subject.select_recipients(addressing);
+            addressing =
+                build_exclusive_addressing(if addressing.only { addressing.to } else { subject.audience.clone() });
             subject.set_inherited_fields(&mut message);
         }
 
@@ -93,7 +94,10 @@ impl AlertService {
             && let Some(object) = about
         {
             let target = FalsePositiveTarget { object, unit, label, names_recipients: !form.to.is_empty() };
-            result.warnings.extend(self.exclude_false_positive_from_detection(author, &target));
+            match self.record_false_positive_sighting(author, &target) {
+                Ok(warning) => result.warnings.extend(warning.map(str::to_owned)),
+                Err(error) => result.warnings.push(format!("the value stays in block lists and streams: {error}")),
+            }
         }
         Ok(result)
     }
@@ -120,18 +124,6 @@ impl AlertService {
             result.warnings.push("no further hub is known to hold the object".to_owned());
         }
         Ok(result)
-    }
-
-    /// Removes a reported value from detection at this hub. Returns a warning if it stays.
-    fn exclude_false_positive_from_detection(
-        &self,
-        author: &AlertAuthor,
-        target: &FalsePositiveTarget,
-    ) -> Option<String> {
-        match self.record_false_positive_sighting(author, target) {
-            Ok(warning) => warning.map(str::to_owned),
-            Err(error) => Some(format!("the value stays in block lists and streams: {error}")),
-        }
     }
 
     /// Builds a message and its addressing from a form. The error lists every invalid field.
@@ -457,11 +449,6 @@ impl MessageSubject {
         message.tlp = message.tlp.max(self.tlp);
         message.exercise = self.marking.exercise;
         message.about_version = self.version();
-    }
-
-    /// Addresses the hubs that the author has `chosen`, or else all that the object allows.
-    fn select_recipients(&self, chosen: Addressing) -> Addressing {
-        build_exclusive_addressing(if chosen.only { chosen.to } else { self.audience.clone() })
     }
 
     /// Warns of those who miss the message, and of a label `tlp` that its author may not expect.

@@ -118,16 +118,7 @@ pub(crate) fn search_or_erase_subject_data(
     for entry in events.contributions.queue.list(|_| true)? {
         search_or_erase_in_contribution(&events.contributions, &entry, needle, visit)?;
     }
-    search_or_erase_local_tags(events, needle, visit)?;
-    search_or_erase_pushed_clusters(events, needle, visit)
-}
 
-/// Visits the local tags that contain the searched value, and removes those that `visit` selects.
-fn search_or_erase_local_tags(
-    events: &MispEventService,
-    needle: &SubjectValueMatcher,
-    visit: SubjectItemVisitor<'_>,
-) -> Result<(), ServiceError> {
     for (organisation, event, tag) in
         events.local_tags.list_all().into_iter().filter(|(.., tag)| needle.is_in_text(tag))
     {
@@ -135,15 +126,7 @@ fn search_or_erase_local_tags(
             events.local_tags.remove(organisation, event, &tag).map_err(local_tags_error)?;
         }
     }
-    Ok(())
-}
 
-/// Visits the organisations with a matching cluster, and removes the clusters of those that `visit` selects.
-fn search_or_erase_pushed_clusters(
-    events: &MispEventService,
-    needle: &SubjectValueMatcher,
-    visit: SubjectItemVisitor<'_>,
-) -> Result<(), ServiceError> {
     for organisation in
         events.clusters.find_organisations_with_cluster(|cluster| needle.is_in_document(cluster.to_json().as_bytes()))
     {
@@ -180,19 +163,8 @@ fn search_or_erase_in_contribution(
         Some(document) if can_redact => redact_queued_document(&contributions.publisher, None, &document, needle),
         _ => None,
     };
-    erase_contribution_if_selected(contributions, entry, redacted, visit)
-}
 
-/// Reports a matching contribution to `visit`, and erases the data if that returns `true`. `redacted` is its document
-/// without the data, if the rest can be kept.
-fn erase_contribution_if_selected(
-    contributions: &Contributions,
-    entry: &ContributionEntry,
-    redacted: Option<Vec<u8>>,
-    visit: SubjectItemVisitor<'_>,
-) -> Result<(), ServiceError> {
-    let ContributionEntry { number, contribution } = entry;
-    let item = SubjectDataItem::new("contribution", number.0, Some(&contribution.event));
+    let item = SubjectDataItem::new("contribution", entry.number.0, Some(&contribution.event));
     let should_erase = visit(item.with_rest_kept(redacted.is_some()))?;
     if !should_erase {
         return Ok(());
@@ -201,9 +173,9 @@ fn erase_contribution_if_selected(
     // Store the cleaned copy if there is one. Otherwise discard the whole contribution.
     match redacted {
         Some(document) => contributions.replace_document(entry, document),
-        None => {
-            contributions.discard_matching_drafts(&contribution.event, |current| current.number == *number).map(drop)
-        }
+        None => contributions
+            .discard_matching_drafts(&contribution.event, |current| current.number == entry.number)
+            .map(drop),
     }
 }
 

@@ -130,7 +130,7 @@ fn send_message(client: &ControlClient, kind: MessageKind, form: &MessageForm, o
 }
 
 fn print_sent(what: &str, sent: &AlertSendResult, output: Output) -> ExitCode {
-    output.print(sent, |sent| text::format_send_result(what, sent));
+    output.print(sent, |sent| text::format_send_outcome(what, sent, "sent to no other hub"));
     if sent.waiting.is_some() { ExitCode::Pending } else { ExitCode::Ok }
 }
 

@@ -15,15 +15,11 @@ use crate::views::{
 
 const BANNER: &str = "*** EXERCISE ***\n";
 
-pub(super) fn format_send_result(what: &str, sent: &AlertSendResult) -> String {
-    format_send_outcome(what, sent, "sent to no other hub")
-}
-
 pub(super) fn format_early_warning_result(sent: &AlertSendResult) -> String {
     format!("{}Deliveries: cresset alert show {}\n", format_send_outcome("Early warning", sent, "sent"), sent.id)
 }
 
-fn format_send_outcome(what: &str, sent: &AlertSendResult, without_hubs: &str) -> String {
+pub(super) fn format_send_outcome(what: &str, sent: &AlertSendResult, without_hubs: &str) -> String {
     if let Some(number) = sent.waiting {
         let remedy = format!("Somebody else sends it with: cresset inbox approve review-{number} --reason TEXT");
         return format!("{what} {} waits for a second person.\n{}{remedy}\n", sent.id, format_warnings(&sent.warnings));

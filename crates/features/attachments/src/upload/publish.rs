@@ -141,10 +141,11 @@ impl UploadService {
     /// an uploading account's organisation as the owner.
     fn complete_file_and_claim_ownership(&self, item: &FileEntry, uploader: Uploader) -> Result<(), ServiceError> {
         self.context.directory.mark_complete(item)?;
-        if let Some(claim) = build_ownership_claim(uploader, item.id) {
-            self.context.publisher.claim_object(&claim)?;
-        }
-        Ok(())
+        let Uploader::Account { organisation, .. } = uploader else { return Ok(()) };
+
+        let version = Some(ObjectVersion(1));
+        let claim = OwnershipClaim { organisation, object: item.id, media_type: ATTACHMENT_MEDIA_TYPE, version };
+        self.context.publisher.claim_object(&claim)
     }
 
     /// Deletes the upload and fails if its content does not have the SHA-256 that the client expects.
@@ -158,12 +159,6 @@ impl UploadService {
         }
         Ok(())
     }
-}
-
-/// An account's organisation becomes the owner of the attachment. An operator makes no claim.
-fn build_ownership_claim(uploader: Uploader, object: ObjectUuid) -> Option<OwnershipClaim<'static>> {
-    let Uploader::Account { organisation, .. } = uploader else { return None };
-    Some(OwnershipClaim { organisation, object, media_type: ATTACHMENT_MEDIA_TYPE, version: Some(ObjectVersion(1)) })
 }
 
 /// How much of an upload is read. A file up to this size can also be shared in a way that allows a review.

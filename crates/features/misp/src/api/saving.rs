@@ -219,9 +219,7 @@ async fn record_and_log_publication(
 
 /// If the previous version is waiting for its hold window to end, cancels it, so that only the corrected version is sent.
 fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<()> {
-    if let Some(previous) = &pending.previous
-        && previous.state == ContributionStatus::OnHold
-    {
+    if let Some(previous) = &pending.previous {
         api.contributions.cancel_hold(previous)?;
     }
     Ok(())

@@ -97,8 +97,12 @@ impl Contributions {
         Ok(!self.publisher.list_known_versions(event)?.is_empty())
     }
 
-    /// Cancels an event's delayed publish before an edit, so that the uncorrected version is not sent.
+    /// Cancels an event's delayed publish, if it has one, before an edit, so that the uncorrected version is not sent.
     pub(crate) fn cancel_hold(&self, on_hold: &Contribution) -> Result<()> {
+        if on_hold.state != ContributionStatus::OnHold {
+            return Ok(());
+        }
+
         let mut unsent = self.publisher.review().find_waiting(&on_hold.event)?;
         unsent.retain(|(_, waiting)| waiting.is_unsent() && waiting.version == on_hold.version);
 
@@ -192,9 +196,7 @@ impl Contributions {
     /// Destroys an entry's document and title, and cancels its hold. A published event keeps its owner. Requires the event's lock.
     pub(crate) fn discard_draft_and_hold(&self, entry: &ContributionEntry) -> Result<()> {
         let open = &entry.contribution;
-        if open.state == ContributionStatus::OnHold {
-            self.cancel_hold(open)?;
-        }
+        self.cancel_hold(open)?;
         let Some(version) = open.published else { return self.queue.remove_if_unchanged(entry).map(drop) };
         let authors = open.published_authors.clone().or_else(|| open.authors.clone());
         let closed = Contribution { version, title: String::new(), authors, source_version: None, ..open.clone() };
