@@ -108,12 +108,10 @@ impl PlanApprovalService {
 
     /// Records a Unix user's approval. The document is required, so that nobody approves content unseen.
     pub fn approve_plan(&self, caller: Caller, query: PlanQuery, body: &[u8]) -> Result<PlanResponse, ServiceError> {
-        let user = caller.require_uid()?;
-        self.policy.second_person.require_accepted_method(SignInMethod::UnixUser)?;
         let (file, native) = split_plan_and_document(&query, body)?;
         let native =
             native.ok_or_else(|| ServiceError::usage_error("a plan is approved together with its document"))?;
-        self.check_and_record_approval(user, query.reason, file, |plan| self.check_document_matches(native, plan))
+        self.check_and_record_approval(caller, query.reason, file, |plan| self.check_document_matches(native, plan))
     }
 
     /// Records the approval of a plan to share an attachment. The hub wrote `manifest` itself, so it needs no normalising.
@@ -124,8 +122,7 @@ impl PlanApprovalService {
         file: &[u8],
         manifest: &[u8],
     ) -> Result<PlanResponse, ServiceError> {
-        self.policy.second_person.require_accepted_method(SignInMethod::UnixUser)?;
-        self.check_and_record_approval(caller.require_uid()?, reason, file, |plan| {
+        self.check_and_record_approval(caller, reason, file, |plan| {
             publish::replan_and_require_unchanged(&self.publisher, manifest, plan).map(drop)
         })
     }
@@ -134,11 +131,14 @@ impl PlanApprovalService {
     /// the same user changes nothing.
     fn check_and_record_approval(
         &self,
-        user: u32,
+        caller: Caller,
         reason: String,
         file: &[u8],
         check_plan: impl FnOnce(&ApprovedPlan) -> Result<(), PublishError>,
     ) -> Result<PlanResponse, ServiceError> {
+        let user = caller.require_uid()?;
+        self.policy.second_person.require_accepted_method(SignInMethod::UnixUser)?;
+
         let reason = if reason.trim().is_empty() { String::new() } else { validate_operator_reason(reason)? };
         let plan = self.publisher.decode_and_validate_plan(file)?;
         let approval = PlanApproval { by: Approver { user, at: self.log.now() }, reason, until: plan_expiry(&plan) };

@@ -48,7 +48,6 @@ pub(super) fn plan_release(
 
     let maker_name = find_user_name(&context.accounts, maker);
     let causes = response.objects.iter().flat_map(|object| object.causes.clone()).collect();
-    let affected = response.objects.iter().map(|object| object.affected.clone()).collect();
     let mut file_notes = input.notes.clone();
     let mut objects = Vec::new();
     for (view, object) in views.into_iter().zip(response.objects) {
@@ -56,10 +55,11 @@ pub(super) fn plan_release(
         let mut warnings = describe_unblocked_values(context, &build_handle(context, &plan, &view), &view)?;
         warnings.append(&mut file_notes);
         warnings.extend(collect_warnings(&object, maker, &maker_name));
-        objects.push(PendingObject { view, not_released: object.not_released.map(|refusal| refusal.reason), warnings });
+        let not_released = object.not_released.map(|refusal| refusal.reason);
+        objects.push(PendingObject { view, not_released, warnings, affected: object.affected });
     }
 
-    Ok(PendingPlan { id: derive_plan_id(&plan), plan, file, maker, input, options, objects, affected, causes })
+    Ok(PendingPlan { id: derive_plan_id(&plan), plan, file, maker, input, options, objects, causes })
 }
 
 /// Parses a document as a publish would, and refuses more objects than a person can review.

@@ -24,6 +24,7 @@ use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::history::HistoryService;
+use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::startup::HubServices;
 use cresset_report::{Report, ReportPlanner};
 
@@ -37,10 +38,10 @@ pub use cresset_hub::log::two_person::derive_user_number;
 pub(crate) use self::log::{AccessEntry, Leaf};
 pub(crate) use self::monitor::{HealthCheck, HealthLevel, MemberHubRow, suggest_connection_remedy};
 pub use self::pending::PendingPlans;
+pub(crate) use self::pending::{PendingPlan, PlanInput};
+pub(crate) use self::planning::ReleasePlanView;
 pub(crate) use self::policy::{PolicyInForce, TlpReleasePreview};
-pub(crate) use self::release::{
-    DocumentSource, HubPlan, PlannedObject, ReleaseOptions, ReleasePlanView, SourceForm, UnitGroupDecision, plan_path,
-};
+pub(crate) use self::release::{HubPlan, PlannedObject, ReleaseOptions, SourceForm, UnitGroupDecision, plan_path};
 pub(crate) use self::withdrawal::WithdrawalRegister;
 
 /// The services that pages need in addition to a [`GatewayContext`]. Keeps the database open.
@@ -111,7 +112,8 @@ impl ReportPlanner for OperatorServices {
         document: Vec<u8>,
         report: Report,
     ) -> Result<String, ServiceError> {
-        let source = DocumentSource::Derived { document, inputs: report.inputs };
-        Ok(plan_path(self.releases.create_and_store_plan(reader, source, ReleaseOptions::default())?))
+        let query = PublishQuery { derived_from: Some(report.inputs), ..PublishQuery::default() };
+        let input = PlanInput { document, query, ..PlanInput::default() };
+        Ok(plan_path(self.releases.create_and_store_plan(reader, input, ReleaseOptions::default())?))
     }
 }

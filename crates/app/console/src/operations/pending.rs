@@ -35,8 +35,6 @@ pub(crate) struct PendingPlan {
     pub(crate) input: PlanInput,
     pub(crate) options: ReleaseOptions,
     pub(crate) objects: Vec<PendingObject>,
-    /// For each entry of `objects`, the stored objects that it changes.
-    pub(crate) affected: Vec<Vec<AffectedObject>>,
     /// What its objects would wait for.
     pub(crate) causes: BTreeSet<String>,
 }
@@ -48,9 +46,11 @@ pub(crate) struct PendingObject {
     /// If no hub receives any part of the object, the reason.
     pub(crate) not_released: Option<String>,
     pub(crate) warnings: Vec<String>,
+    /// The stored objects that it changes.
+    pub(crate) affected: Vec<AffectedObject>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct PlanInput {
     pub(crate) document: Vec<u8>,
     /// The document's media type, and the publish options that the console does not offer.
@@ -66,10 +66,6 @@ pub(crate) struct PlanInput {
 }
 
 impl PlanInput {
-    pub(crate) fn new(document: Vec<u8>, query: PublishQuery) -> Self {
-        Self { document, query, may_widen: false, notes: Vec::new(), layout: None, form: None }
-    }
-
     /// Whether it is a list with text that only a person can judge.
     pub(crate) fn has_unread_text(&self) -> bool {
         self.layout.as_ref().is_some_and(|layout| !layout.unread.is_empty())

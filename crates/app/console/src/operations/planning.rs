@@ -14,19 +14,28 @@ use cresset_hub::publish::response::{AffectedObject, PublishResponse};
 use cresset_interop::feed::refuse_feed_header;
 use cresset_policy::Engine;
 use cresset_policy::release::ReleaseAudit;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_ui::SignIn;
 
 use super::caller::{block_on, derive_reader_user_number};
 use super::dry_run::{build_handle, plan_release};
 use super::pending::{PendingPlan, PendingPlans, PlanInput};
 use super::policy::explain_decisions;
-use super::release::{DocumentSource, HubPlan, PlannedObject, ReleaseOptions, ReleasePlanView, SourceForm};
+use super::release::{HubPlan, PlannedObject, ReleaseOptions};
 
 /// Manages the console's plans. A plan is visible only to its creator.
 pub(crate) struct ConsoleReleasePlanner {
     pub(super) context: GatewayContext,
-    pub(super) pending: Arc<PendingPlans>,
+    pub(crate) pending: Arc<PendingPlans>,
+}
+
+/// A plan as its page shows it.
+pub(crate) struct ReleasePlanView {
+    pub(crate) stored: Arc<PendingPlan>,
+    pub(crate) expires: UnixSeconds,
+    /// Descriptions of the rules that require a second person's approval.
+    pub(crate) second_person: BTreeSet<String>,
+    pub(crate) objects: Vec<PlannedObject>,
 }
 
 impl ConsoleReleasePlanner {
@@ -34,11 +43,9 @@ impl ConsoleReleasePlanner {
     pub(crate) fn create_and_store_plan(
         &self,
         reader: &Reader<'_>,
-        source: DocumentSource,
+        mut input: PlanInput,
         options: ReleaseOptions,
     ) -> Result<u64, ServiceError> {
-        let replaced = if let DocumentSource::Plan(id) = source { Some(id) } else { None };
-        let mut input = self.load_plan_input(reader, source)?;
         if input.form.is_some() {
             restate_case_hubs(&self.context.hub, &mut input.document, &options.to);
         }
@@ -49,64 +56,54 @@ impl ConsoleReleasePlanner {
         self.remove_stale_plans()?;
         self.pending.remove_edited(&plan.input);
         self.pending.add(Arc::new(plan))?;
-        if let Some(replaced) = replaced {
-            self.pending.remove(replaced);
-        }
         Ok(id)
     }
 
-    /// The form in which the document of a plan was written, if it was.
-    pub(crate) fn find_source_form(&self, id: u64) -> Option<SourceForm> {
-        self.pending.list().iter().find(|plan| plan.id == id)?.input.form.clone()
+    /// Makes a plan's dry run again with other options, in its place.
+    pub(crate) fn replace_plan(
+        &self,
+        reader: &Reader<'_>,
+        plan: &PendingPlan,
+        options: ReleaseOptions,
+    ) -> Result<u64, ServiceError> {
+        let id = self.create_and_store_plan(reader, plan.input.clone(), options)?;
+        self.pending.remove(plan.id);
+        Ok(id)
     }
 
     /// Opens a plan for its page. Reading TLP:RED is logged.
-    pub(crate) fn load_plan_view(&self, reader: &Reader<'_>, id: u64) -> Result<ReleasePlanView, ServiceError> {
-        let plan = self.find_plan(reader, id)?;
+    pub(crate) fn load_plan_view(
+        &self,
+        reader: &Reader<'_>,
+        plan: Arc<PendingPlan>,
+    ) -> Result<ReleasePlanView, ServiceError> {
         let engine = self.context.publisher.policy().current_engine();
         let author = reader.with_red().unredacted_if_author(true);
 
         let mut objects = Vec::new();
         let mut second_person = BTreeSet::new();
-        for ((object, planned), affected) in plan.objects.iter().zip(&plan.plan.objects).zip(&plan.affected) {
+        for (object, planned) in plan.objects.iter().zip(&plan.plan.objects) {
             let handle = build_handle(&self.context, &plan.plan, &object.view);
             let view = author.open_draft(&handle, object.view.clone())?.ok_or_else(not_found_error)?;
 
-            let warnings = [describe_visible_changes(reader, affected)?, object.warnings.clone()].concat();
+            let warnings = [describe_visible_changes(reader, &object.affected)?, object.warnings.clone()].concat();
             let hubs = self.explain_decisions_per_hub(&engine, &planned.table);
             objects.push(PlannedObject { view, hubs, not_released: object.not_released.clone(), warnings });
             second_person.extend(planned.table.second_person_rules(&engine).iter().map(|rule| rule.words.clone()));
         }
 
-        Ok(ReleasePlanView {
-            digest: plan.plan.digest().to_string(),
-            options: plan.options.clone(),
-            is_written: plan.input.form.is_some(),
-            edit_address: plan.input.form.as_ref().map(SourceForm::address),
-            expires: plan.expires_at(),
-            second_person,
-            causes: plan.causes.clone(),
-            asks_about_text: plan.input.has_unread_text(),
-            layout: plan.input.layout.clone(),
-            objects,
-        })
+        Ok(ReleasePlanView { expires: plan.expires_at(), stored: plan, second_person, objects })
     }
 
-    pub(crate) fn discard_plan(&self, reader: &Reader<'_>, id: u64) -> Result<(), ServiceError> {
-        self.pending.remove(self.find_plan(reader, id)?.id);
-        Ok(())
-    }
-
-    /// Publishes exactly the plan `id`, or nothing. `is_text_read` says that the operator has read any free text in it that the hub
+    /// Publishes exactly this plan, or nothing. `is_text_read` says that the operator has read any free text in it that the hub
     /// cannot interpret.
     pub(crate) fn publish_plan(
         &self,
         reader: &Reader<'_>,
         sign_in: SignIn,
-        id: u64,
+        plan: &Arc<PendingPlan>,
         is_text_read: bool,
     ) -> Result<PublishResponse, ServiceError> {
-        let plan = self.find_plan(reader, id)?;
         if plan.input.has_unread_text() && !is_text_read {
             return Err(ServiceError::usage_error("the list has text that the hub does not understand")
                 .with_hint("read it and confirm that it allows this release, or discard the plan"));
@@ -114,7 +111,7 @@ impl ConsoleReleasePlanner {
         plan.plan.objects.iter().try_for_each(|object| require_replaceable(reader, &object.table.object))?;
 
         // Releasing a plan confirms the withdrawals in it, if the person was shown them all.
-        let affected = plan.affected.concat();
+        let affected = Vec::from_iter(plan.objects.iter().flat_map(|object| object.affected.clone()));
         let confirm_withdrawals = affected.iter().any(|object| object.needs_confirmation)
             && describe_visible_changes(reader, &affected)?.len() == affected.len();
         let plan_bytes = Some(plan.file.len() as u64);
@@ -128,41 +125,28 @@ impl ConsoleReleasePlanner {
         let publisher = if asks_method || needs_approval { person } else { plan.maker };
 
         // Remove the plan first, so that a double click releases it only once.
-        if !self.pending.remove(id) {
+        if !self.pending.remove(plan.id) {
             return Err(not_found_error());
         }
         let body = [plan.file.as_slice(), &plan.input.document].concat();
         let result = block_on(self.context.publisher.publish(Some(publisher), body, query));
         if result.is_err() {
-            self.pending.add(plan)?;
+            self.pending.add(plan.clone())?;
         }
         result
     }
 
-    /// Loads the document to plan, with its publish options.
-    fn load_plan_input(&self, reader: &Reader<'_>, source: DocumentSource) -> Result<PlanInput, ServiceError> {
-        match source {
-            DocumentSource::File(content, mut query) => {
-                // The plan page asks for confirmation, so the import need not hold the list for review.
-                query.asks_about_text = true;
+    /// Converts an uploaded file. `query` says how to read it, such as its format and encoding.
+    pub(crate) fn import_file(&self, content: Vec<u8>, mut query: PublishQuery) -> Result<PlanInput, ServiceError> {
+        // The plan page asks for confirmation, so the import need not hold the list for review.
+        query.asks_about_text = true;
 
-                let (document, notes, layout) =
-                    block_on(self.context.publisher.import_with_layout(content, &mut query))?;
-                refuse_feed_header(&document)
-                    .map_err(|error| ServiceError::usage_error(error.cause).with_hint(error.hint))?;
-                Ok(PlanInput { document, query: *query, may_widen: true, notes, layout, form: None })
-            }
-            DocumentSource::Derived { document, inputs } => {
-                Ok(PlanInput::new(document, PublishQuery { derived_from: Some(inputs), ..PublishQuery::default() }))
-            }
-            DocumentSource::Written { document, query, layout, form } => {
-                Ok(PlanInput { layout, form: Some(form), ..PlanInput::new(document, *query) })
-            }
-            DocumentSource::Plan(id) => Ok(self.find_plan(reader, id)?.input.clone()),
-        }
+        let (document, notes, layout) = block_on(self.context.publisher.import_with_layout(content, &mut query))?;
+        refuse_feed_header(&document).map_err(|error| ServiceError::usage_error(error.cause).with_hint(error.hint))?;
+        Ok(PlanInput { document, query, may_widen: true, notes, layout, form: None })
     }
 
-    fn find_plan(&self, reader: &Reader<'_>, id: u64) -> Result<Arc<PendingPlan>, ServiceError> {
+    pub(crate) fn find_plan(&self, reader: &Reader<'_>, id: u64) -> Result<Arc<PendingPlan>, ServiceError> {
         self.remove_stale_plans()?;
         let user = derive_reader_user_number(reader);
         self.pending.list().into_iter().find(|plan| plan.id == id && plan.maker == user).ok_or_else(not_found_error)

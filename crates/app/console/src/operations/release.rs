@@ -1,38 +1,11 @@
-//! What the release pages and their back end exchange: documents, options and plans.
+//! What the release pages and their back end exchange: forms, options and decisions.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_hub::access::{AccountId, AuthorisedView};
-use cresset_hub::inputs::DerivationInputs;
-use cresset_hub::publish::request::PublishQuery;
 use cresset_policy::Rule;
-use cresset_protocol::ids::UnixSeconds;
 use cresset_ui::FormFields;
 use cresset_ui::text::strip_cli_options;
-
-#[derive(Clone, Debug)]
-pub(crate) enum DocumentSource {
-    /// An uploaded file, and the options that say how to read it, such as its format and encoding.
-    File(Vec<u8>, Box<PublishQuery>),
-    /// A MISP event that the hub has made from other objects.
-    Derived {
-        document: Vec<u8>,
-        /// The source objects, all of which the reader has seen.
-        inputs: DerivationInputs,
-    },
-    /// A MISP event that a person has written in the console.
-    Written {
-        document: Vec<u8>,
-        /// The options that the plan page does not offer, such as its inputs.
-        query: Box<PublishQuery>,
-        /// How a pasted text was read.
-        layout: Option<cresset_interop::ListLayout>,
-        form: SourceForm,
-    },
-    /// The document of the plan with this number, which the new plan replaces.
-    Plan(u64),
-}
 
 /// The stored form in which a document was written.
 #[derive(Clone, Debug)]
@@ -71,27 +44,6 @@ pub(crate) struct ReleaseOptions {
     pub(crate) is_urgent: bool,
     /// Seconds between confirmation and release; defaults to the hub's hold window.
     pub(crate) hold_s: Option<u64>,
-}
-
-/// The result of a dry run, prepared for the plan page.
-pub(crate) struct ReleasePlanView {
-    /// Hexadecimal digest of the plan file.
-    pub(crate) digest: String,
-    pub(crate) options: ReleaseOptions,
-    /// Whether the document was written in a form, and not read from a file.
-    pub(crate) is_written: bool,
-    /// The address of that form.
-    pub(crate) edit_address: Option<String>,
-    pub(crate) expires: UnixSeconds,
-    /// Descriptions of the rules that require a second person's approval.
-    pub(crate) second_person: BTreeSet<String>,
-    /// What its objects would wait for.
-    pub(crate) causes: BTreeSet<String>,
-    pub(crate) objects: Vec<PlannedObject>,
-    /// Whether the operator must confirm that text which the hub could not interpret does not restrict the release.
-    pub(crate) asks_about_text: bool,
-    /// How each column and line of an indicator list was interpreted.
-    pub(crate) layout: Option<cresset_interop::ListLayout>,
 }
 
 pub(crate) struct PlannedObject {

@@ -1,5 +1,7 @@
 //! The buttons of a plan's page, and where they lead.
 
+use std::sync::Arc;
+
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::queued;
@@ -9,7 +11,7 @@ use cresset_ui::{FormFields, Notice, PageError, PageResult, Viewer, redirect_to}
 
 use super::{options_form, plan, source_form};
 use crate::alerts::present::find_object_path_and_title;
-use crate::operations::{DocumentSource, OperatorServices, SourceForm, plan_path};
+use crate::operations::{OperatorServices, PendingPlan, SourceForm, plan_path};
 
 /// Carries out the form's action, if it has one. Otherwise, or if that is refused, shows the plan.
 pub(super) async fn serve_plan(
@@ -23,12 +25,13 @@ pub(super) async fn serve_plan(
     }
 
     let serving = viewer.look_up(move |viewer, reader| {
-        match execute(&operations, viewer, reader, id, &mut form) {
+        let stored = operations.releases.find_plan(reader, id)?;
+        match execute(&operations, viewer, reader, &stored, &mut form) {
             Ok(Some(response)) => return response,
             Ok(None) => {}
             Err(error) => form.add_service_error("", error)?,
         }
-        plan::render_plan(viewer, operations.releases.load_plan_view(reader, id)?, form)
+        plan::render_plan(viewer, operations.releases.load_plan_view(reader, stored)?, form)
     });
     serving.await
 }
@@ -38,7 +41,7 @@ fn execute(
     OperatorServices { releases, .. }: &OperatorServices,
     viewer: &Viewer,
     reader: &Reader<'_>,
-    id: u64,
+    stored: &Arc<PendingPlan>,
     form: &mut FormFields,
 ) -> Result<Option<PageResult>, ServiceError> {
     Ok(Some(match form.text("action") {
@@ -48,20 +51,19 @@ fn execute(
             if !form.is_valid() {
                 return Ok(None);
             }
-            let plan = releases.create_and_store_plan(reader, DocumentSource::Plan(id), options.clone())?;
-            if let Some(source) = releases.find_source_form(plan) {
-                source_form::store_options(viewer, &source, &options)?;
+            let plan = releases.replace_plan(reader, stored, options.clone())?;
+            if let Some(source) = &stored.input.form {
+                source_form::store_options(viewer, source, &options)?;
             }
             redirect_to(&plan_path(plan))
         }
         "reject" => {
-            releases.discard_plan(reader, id)?;
+            releases.pending.remove(stored.id);
             viewer.redirect_with_notice("/release", &Notice::done("The plan is discarded. Nothing was released"))
         }
         "release" => {
-            let source = releases.find_source_form(id);
-            let response = releases.publish_plan(reader, viewer.sign_in, id, form.has("text_read", "yes"))?;
-            leave_released_plan(viewer, reader, &response, source)
+            let response = releases.publish_plan(reader, viewer.sign_in, stored, form.has("text_read", "yes"))?;
+            leave_released_plan(viewer, reader, &response, stored.input.form.clone())
         }
         _ => Err(PageError::bad_request("That cannot be done with a plan.")),
     }))

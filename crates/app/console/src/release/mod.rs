@@ -16,7 +16,7 @@ use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Upload, Viewer, 
 
 use self::options_form::ReleaseFormChoices;
 use crate::navigation;
-use crate::operations::{DocumentSource, Operations, OperatorServices, plan_path};
+use crate::operations::{Operations, OperatorServices, plan_path};
 
 pub(crate) use self::decision_form::{DecisionCard, submit_decision};
 pub(crate) use self::item::render_tlp_red_prompt;
@@ -84,9 +84,13 @@ async fn plan_release_of_upload(state: Operations, viewer: Viewer, submitted: Fo
     if let Some((field, content)) = document
         && form.is_valid()
     {
-        let source = DocumentSource::File(content, Box::new(read_import_options(&form)));
+        let query = read_import_options(&form);
         let releases = state.releases.clone();
-        match viewer.read(move |reader| Ok(releases.create_and_store_plan(reader, source, options))).await? {
+        let planning = viewer.read(move |reader| {
+            let input = releases.import_file(content, query);
+            Ok(input.and_then(|input| releases.create_and_store_plan(reader, input, options)))
+        });
+        match planning.await? {
             Ok(id) => return redirect_to(&plan_path(id)),
             Err(error) => form.add_service_error(field, error)?,
         }

@@ -38,7 +38,7 @@ pub(super) fn render_plan(viewer: &Viewer, plan: ReleasePlanView, form: FormFiel
 
     let page = PlanPage {
         page: viewer.new_page(navigation::RELEASE, "Dry run"),
-        form: options_form::prefill_form(form, &plan.options),
+        form: options_form::prefill_form(form, &plan.stored.options),
         summary: PlanSummary::new(context, &plan.objects),
         matrix,
         pager,
@@ -156,32 +156,32 @@ struct PlanMatrix {
 }
 
 struct PlanMatrixSection {
-    pub(super) title: String,
-    pub(super) units: usize,
-    pub(super) columns: Vec<PlanMatrixColumn>,
-    pub(super) rows: Vec<(UnitRow, Vec<PlanMatrixCell>)>,
+    title: String,
+    units: usize,
+    columns: Vec<PlanMatrixColumn>,
+    rows: Vec<(UnitRow, Vec<PlanMatrixCell>)>,
 }
 
 struct PlanMatrixColumn {
-    pub(super) country: String,
-    pub(super) domain: String,
-    pub(super) released: usize,
+    country: String,
+    domain: String,
+    released: usize,
 }
 
 struct PlanMatrixCell {
-    pub(super) is_released: bool,
+    is_released: bool,
     /// One-based index into [`PlanMatrix::reasons`].
-    pub(super) reason: usize,
-    pub(super) class: &'static str,
+    reason: usize,
+    class: &'static str,
 }
 
 #[derive(PartialEq, Eq)]
 struct PlanMatrixReason {
-    pub(super) is_released: bool,
-    pub(super) words: String,
+    is_released: bool,
+    words: String,
     /// The rule's id and its clause of the consortium agreement.
-    pub(super) source: String,
-    pub(super) changes: String,
+    source: String,
+    changes: String,
 }
 
 impl PlanMatrix {
@@ -262,7 +262,7 @@ impl PlanMatrixReason {
         }
     }
 
-    pub(super) fn css_class(&self) -> &'static str {
+    fn css_class(&self) -> &'static str {
         match (self.is_released, self.changes.is_empty()) {
             (true, true) => "ok",
             (true, false) => "warn",

@@ -14,7 +14,7 @@ use cresset_ui::{DraftStore, FormFields, PageError, Viewer, parse_object_id};
 use url::form_urlencoded::Serializer;
 
 use crate::cases::find_strictest_tlp;
-use crate::operations::{DocumentSource, OperatorServices, ReleaseOptions, SourceForm, plan_path};
+use crate::operations::{OperatorServices, PlanInput, ReleaseOptions, SourceForm, plan_path};
 use crate::release::{read_stored_options, render_tlp_red_prompt};
 
 /// The parameters with which a link may fill an empty form.
@@ -96,7 +96,7 @@ pub(super) fn plan_draft_and_redirect(
     let drafted =
         ReleaseOptions { to: names(query.to.take()), groups: names(query.group.take()), ..Default::default() };
     let options = read_stored_options(fields).unwrap_or(drafted);
-    let source = DocumentSource::Written { document, query: Box::new(query), layout, form };
-    let id = operations.releases.create_and_store_plan(reader, source, options)?;
+    let input = PlanInput { document, query, layout, form: Some(form), ..PlanInput::default() };
+    let id = operations.releases.create_and_store_plan(reader, input, options)?;
     Ok(Redirect::to(&plan_path(id)).into_response())
 }

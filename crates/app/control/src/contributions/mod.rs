@@ -20,7 +20,6 @@ use cresset_hub::publish::{Publisher, parse_and_mark_single_object};
 use cresset_misp::contributions::{
     ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
 };
-use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::QueueNumber;
 use serde::{Deserialize, Serialize};
 
@@ -94,12 +93,6 @@ impl ContributionService {
         Ok(ContributionResponse { summary, units: units.collect(), native, replaces })
     }
 
-    /// The stored objects that publishing the contribution would replace.
-    pub fn find_replaced_objects(&self, accounts: &Accounts, id: u64) -> Result<Vec<ReplacedObject>, ServiceError> {
-        let (summary, native) = self.load_summary_and_document(accounts, id)?;
-        self.find_objects_replaced_by(accounts, &summary, &native)
-    }
-
     /// Lists the stored objects that publishing a contribution would overwrite, so that an operator sees this before
     /// approving it. A contribution is a document (`native`) from an account that may not publish directly. Each
     /// result has its owner's name, and is `foreign` if the contributor may not change it.
@@ -123,10 +116,7 @@ impl ContributionService {
         for content in self.publisher.find_replaced_content(summary.media_type.as_deref(), native)? {
             let owner = match content.owner {
                 Owner::Operator => "this hub's operators".to_owned(),
-                Owner::Hub(id) => match membership.roster.hub(&id) {
-                    Some(hub) => hub.domain.clone(),
-                    None => id.to_string(),
-                },
+                Owner::Hub(id) => membership.roster.hub(&id).map_or_else(|| id.to_string(), |hub| hub.domain.clone()),
                 Owner::Organisation(uuid) => match organisation_names.get(&uuid) {
                     Some(&name) => name.clone(),
                     None => "a polled source or former account".to_owned(),
@@ -170,7 +160,11 @@ impl ContributionService {
         } else {
             self.contributions.publish(caller.uid, id, query).await?
         };
-        self.record_publication(caller, id, accepted);
+
+        if let Some((uid, event)) = caller.uid.zip(accepted) {
+            let action = format!("publish contribution {id} ({})", event.hyphenated());
+            self.action_log.record_action(uid, action, String::new());
+        }
         Ok(report)
     }
 
@@ -214,16 +208,6 @@ impl ContributionService {
             title: submission.title,
             media_type: Some(submission.media_type),
         })
-    }
-
-    fn record_publication(&self, caller: Caller, id: u64, accepted: Option<ObjectUuid>) {
-        if let Some((uid, event)) = caller.uid.zip(accepted) {
-            self.action_log.record_action(
-                uid,
-                format!("publish contribution {id} ({})", event.hyphenated()),
-                String::new(),
-            );
-        }
     }
 }
 

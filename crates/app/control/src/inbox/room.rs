@@ -97,11 +97,11 @@ impl WaitingRoom {
             }
             Entry::Case(..) => self.open_unpublished(reader, &entry, &item)?,
             Entry::Contribution(contribution) => {
-                let replaced = self.contributions.find_replaced_objects(&self.context.accounts, contribution.id)?;
-                if contribution.taken || replaced.iter().any(|object| object.foreign) {
+                let loaded = self.contributions.load_contribution(&self.context.accounts, contribution.id)?;
+                if loaded.summary.taken {
                     obstacle = Some("somebody else publishes its UUID, or one of its STIX ids".to_owned());
                 }
-                replaces = replaced.into_iter().map(|object| object.id).collect();
+                replaces = loaded.replaces.into_iter().map(|object| object.id).collect();
                 self.open_unpublished(reader, &entry, &item)?
             }
         };

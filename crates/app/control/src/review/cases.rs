@@ -17,7 +17,7 @@ use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
-use cresset_provenance::objects::ObjectStatus;
+use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::queues::{HeldObjectDecision, Queue, QueueNumber};
 
 use super::{
@@ -144,9 +144,11 @@ impl ReviewService {
         decision: HeldObjectDecision,
     ) -> Result<(), ServiceError> {
         if decision == HeldObjectDecision::Admit {
-            self.ensure_releasable(case)?;
+            let record =
+                self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
+            let view = self.ensure_releasable(case, &record)?;
             self.catalog.yield_unshared_copies(&case.object.uuid)?;
-            self.record_sightings(case)?;
+            sightings::add(&self.store, &sightings::extract_sightings_with_leaf(&record, self.log.now(), &view))?;
             record_admission(&self.store, &case.object.uuid, self.log.now())?;
         }
 
@@ -167,17 +169,10 @@ impl ReviewService {
         Ok(())
     }
 
-    /// Records an object's sightings, which take effect when the object is admitted.
-    fn record_sightings(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
-        let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
-        let reported = sightings::extract_sightings_with_leaf(&record, self.log.now(), &self.open_stored_view(case)?);
-        Ok(sightings::add(&self.store, &reported).map(drop)?)
-    }
-
     /// Checks that a reviewer may accept another hub's object that was stopped on arrival. Time has passed since
     /// then, so the checks are repeated. A reviewer cannot override a conflict with another object, the current
-    /// policy or a format fault; each error says what to do instead.
-    fn ensure_releasable(&self, case: &ReceivedCase) -> Result<(), ServiceError> {
+    /// policy or a format fault; each error says what to do instead. Returns its content.
+    fn ensure_releasable(&self, case: &ReceivedCase, record: &ObjectRecord) -> Result<VerifiedView, ServiceError> {
         // A reason that has its own remedy cannot be settled by approval.
         if let Some(remedy) = case.reason.remedy() {
             return Err(ServiceError::usage_error(format!(
@@ -189,7 +184,6 @@ impl ReviewService {
         }
 
         // Since the object was held, another hub may have published the same UUID, or its owner different content for this version.
-        let record = self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
         if let Some((reason, cause)) =
             find_conflict_with_stored(&self.ingest, record.origin, &case.object, record.object_root)?
         {
@@ -208,7 +202,7 @@ impl ReviewService {
         if let Some(fault) = find_format_fault(&self.catalog.formats, &view) {
             return Err(ServiceError::usage_error(fault).with_hint("upgrade Cresset on this hub first"));
         }
-        Ok(())
+        Ok(view)
     }
 
     fn open_stored_view(&self, case: &ReceivedCase) -> Result<VerifiedView, ServiceError> {
@@ -292,22 +286,18 @@ impl ReviewService {
 fn list_units_with_review_questions(schema: &dyn Schema, own: &Waiting, object: &CtiObject) -> Vec<CaseUnit> {
     // Whoever approves a whole version must be able to read all of it.
     if own.questions.is_empty() {
-        let units = object.units.iter().enumerate().map(|(position, unit)| CaseUnit {
-            unit: label_unit(position, &unit),
-            value: format_unit_value(schema, &unit),
-            rule: String::new(),
-        });
-        return units.collect();
+        return object.units.iter().enumerate().map(|(at, unit)| describe_unit(schema, at, &unit, "")).collect();
     }
 
     let asked = own.questions.iter().flat_map(|question| {
-        object.units.numbered(&question.units).map(|(position, unit)| CaseUnit {
-            unit: label_unit(position as usize, &unit),
-            value: format_unit_value(schema, &unit),
-            rule: question.rule.clone(),
-        })
+        let units = object.units.numbered(&question.units);
+        units.map(|(at, unit)| describe_unit(schema, at as usize, &unit, &question.rule))
     });
     asked.collect()
+}
+
+fn describe_unit(schema: &dyn Schema, position: usize, unit: &Unit, rule: &str) -> CaseUnit {
+    CaseUnit { unit: label_unit(position, unit), value: format_unit_value(schema, unit), rule: rule.to_owned() }
 }
 
 /// Lists the commands with which a reviewer can resolve case `id`, which holds one of this hub's own objects.
@@ -379,13 +369,7 @@ pub fn format_unit_value(schema: &dyn Schema, unit: &Unit) -> String {
 fn list_received_units(schema: &dyn Schema, view: VerifiedView, rule: &str) -> Vec<CaseUnit> {
     let view = without_key(view);
     let units = view.units().iter().enumerate();
-    units
-        .map(|(at, unit)| CaseUnit {
-            unit: label_unit(at, &unit),
-            value: format_unit_value(schema, &unit),
-            rule: rule.to_owned(),
-        })
-        .collect()
+    units.map(|(at, unit)| describe_unit(schema, at, &unit, rule)).collect()
 }
 
 #[cfg(test)]
