@@ -61,9 +61,9 @@ pub(crate) struct Config {
     /// CSAF providers whose advisories this hub publishes.
     pub(crate) csaf: Vec<SourceConfig>,
     /// Files and URLs with lists of exploited vulnerabilities.
-    pub(crate) exploited: Vec<exploited::SourceConfig>,
+    pub(crate) exploited: Vec<cresset_analysis::SourceSection>,
     /// Files and URLs with catalogues of actors, malware and techniques.
-    pub(crate) reference: Vec<reference::ReferenceConfig>,
+    pub(crate) reference: Vec<cresset_analysis::SourceSection>,
     /// Lists of indicators that this hub downloads and publishes as feeds.
     pub(crate) list: Vec<ListSourceConfig>,
     /// The operator's entries for the table of known feeds.
@@ -122,9 +122,9 @@ struct RawConfigFile {
     #[serde(default)]
     csaf: Vec<SourceConfig>,
     #[serde(default)]
-    exploited: Vec<exploited::SourceConfig>,
+    exploited: Vec<cresset_analysis::SourceSection>,
     #[serde(default)]
-    reference: Vec<reference::ReferenceConfig>,
+    reference: Vec<cresset_analysis::SourceSection>,
     #[serde(default)]
     list: Vec<ListSourceConfig>,
     #[serde(default)]

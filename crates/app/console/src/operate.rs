@@ -169,14 +169,6 @@ async fn show_connections(State(operations): Operations, viewer: Viewer) -> Page
 }
 
 impl ConnectionsPage {
-    fn status_badge(&self, target: &TargetStatus) -> (StatusTone, &'static str) {
-        match (&target.error, target.last_success) {
-            (Some(_), _) => (StatusTone::Bad, "Failing"),
-            (None, Some(_)) => (StatusTone::Ok, "Working"),
-            (None, None) => (StatusTone::Idle, "Not used yet"),
-        }
-    }
-
     /// The type of system and the direction, such as `MISP, pull`.
     fn format_kind_and_direction(&self, target: &TargetStatus) -> String {
         let direction = match target.direction {

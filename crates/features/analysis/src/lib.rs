@@ -31,3 +31,4 @@ mod tests;
 pub use self::row::{MESSAGE_TITLE, Mention, ObjectRow, ObservedPeriod, find_visible_origin_country};
 pub use error::{AnalysisError, QueryError};
 pub use routes::AnalysisGateway;
+pub use source_section::SourceSection;

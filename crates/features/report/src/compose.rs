@@ -200,9 +200,10 @@ fn assemble_report(
         assessment: texts.assessment,
 
         // The figures for the charts.
-        objects: period.build_object_total_row(),
+        objects: period.build_total_row("report-objects", &period.selection, |count| count.objects),
         older: period.selection.select_late_arrivals().to_linked_count(late_arrivals),
-        indicators: period.build_indicator_total_row(),
+        indicators: period
+            .build_total_row("report-indicators", &period.selection.with_indicators(), |count| count.indicators),
         daily: period.count_objects_by_day(),
         sectors: period.rank_sectors(),
         sources: period.rank_countries(opener.countries),
@@ -440,14 +441,6 @@ impl ReportPeriod {
     fn late_arrival_counts(&self) -> impl Iterator<Item = &DailyCount> {
         let days = self.first_day..=self.last_day;
         self.counts.iter().filter(move |count| count.day < self.first_day && days.contains(&count.arrived))
-    }
-
-    fn build_object_total_row(&self) -> CountRow {
-        self.build_total_row("report-objects", &self.selection, |count| count.objects)
-    }
-
-    fn build_indicator_total_row(&self) -> CountRow {
-        self.build_total_row("report-indicators", &self.selection.with_indicators(), |count| count.indicators)
     }
 
     fn count_objects_by_day(&self) -> Vec<CountRow> {

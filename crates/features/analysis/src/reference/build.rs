@@ -32,7 +32,12 @@ pub(super) fn build_catalogue(mut sources: Vec<ReferenceSource>, decisions: Vec<
     let mut builder = CatalogueBuilder::default();
     builder.catalogue.decisions.clone_from(&decisions);
     sources.iter().for_each(|source| builder.add_records(source));
-    sources.iter().for_each(|source| builder.add_uses_and_tactics(source));
+
+    // These refer to entities, which must all exist by now.
+    for source in &sources {
+        builder.add_used_techniques_and_software(source);
+        builder.add_tactics(source);
+    }
     for decision in &decisions {
         builder.apply_alias_decision(decision);
     }
@@ -270,13 +275,6 @@ impl CatalogueBuilder {
             entity.aliases.iter_mut().rfind(|alias| name_identity_key(kind, &alias.name).as_ref() == Some(&key))?;
         push_if_absent(&mut alias.sources, source);
         Some(())
-    }
-
-    /// Adds what a catalogue says that each entity uses, and the columns of its matrices. All entities must exist
-    /// by now.
-    fn add_uses_and_tactics(&mut self, source: &ReferenceSource) {
-        self.add_used_techniques_and_software(source);
-        self.add_tactics(source);
     }
 
     /// Adds the techniques and software that a catalogue says that each entity uses.

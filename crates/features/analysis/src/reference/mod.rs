@@ -18,26 +18,22 @@ mod tests;
 
 use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::http::HeaderMap;
-use cresset_gateway::connector::{
-    Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, Downloader, StepProgress, StepTrigger,
-};
-use cresset_gateway::{ConnectorDirection, GatewayContext, HubFeature, HubInfo, TargetStatus, outbound_section};
+use cresset_gateway::connector::{Connector, ConnectorFailure, ConnectorHandle, Downloader, StepProgress, StepTrigger};
+use cresset_gateway::{GatewayContext, HubFeature, HubInfo, TargetStatus};
 use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_tasks::block_in_place;
 use futures::future::BoxFuture;
-use serde::Deserialize;
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
 use crate::source_section::{
-    FileStamp, SourceLocation, check_sections, deserialize_optional_duration, polling_interval, read_file_stamp,
-    unreadable_file_error,
+    FileStamp, SourceLocation, SourceSection, check_sections, read_file_stamp, unreadable_file_error,
 };
 
 pub use self::catalogue::{NAMED_KINDS, ReferenceCatalogue};
@@ -55,10 +51,9 @@ pub struct ReferenceGateway {
 
 impl ReferenceGateway {
     /// Creates the gateway without loading or fetching any catalogue.
-    pub fn new(context: &GatewayContext, sources: &[ReferenceConfig]) -> Self {
+    pub fn new(context: &GatewayContext, sources: &[SourceSection]) -> Self {
         let catalogues = ReferenceStore::new(context);
-        let puller =
-            |source: &ReferenceConfig| ReferenceConnector::new(&context.hub, source.clone(), catalogues.clone());
+        let puller = |source: &SourceSection| ReferenceConnector::new(&context.hub, source.clone(), catalogues.clone());
         Self { connectors: sources.iter().map(puller).collect(), catalogues }
     }
 }
@@ -84,7 +79,7 @@ const RETRY_MAX_S: u64 = 3_600;
 /// Keeps a catalogue up to date from the file or URL of a `[[reference]]` section.
 #[derive(Clone)]
 struct ReferenceConnector {
-    config: ReferenceConfig,
+    config: SourceSection,
     catalogues: ReferenceStore,
     handle: ConnectorHandle,
     /// The file when it was last loaded.
@@ -102,10 +97,8 @@ impl Connector for ReferenceConnector {
 }
 
 impl ReferenceConnector {
-    fn new(hub: &HubInfo, config: ReferenceConfig, catalogues: ReferenceStore) -> Self {
-        let schedule = ConnectorSchedule::from_interval_s(config.polling_interval_s())
-            .with_retry_max(config.polling_interval_s().min(RETRY_MAX_S));
-        let handle = ConnectorHandle::new(hub, "reference", &config.name, ConnectorDirection::Pull, schedule);
+    fn new(hub: &HubInfo, config: SourceSection, catalogues: ReferenceStore) -> Self {
+        let handle = config.create_handle(hub, "reference", URL_EVERY_S, RETRY_MAX_S);
         Self { config, catalogues, handle, loaded: None }
     }
 
@@ -129,39 +122,7 @@ impl ReferenceConnector {
 /// Default polling interval for URLs, in seconds. Catalogues are large and change slowly.
 const URL_EVERY_S: u64 = SECONDS_PER_DAY;
 
-outbound_section! {
-    /// `[[reference]]`: where a catalogue of actors, malware or techniques comes from.
-    #[derive(Clone, Debug, Deserialize)]
-    #[serde(deny_unknown_fields)]
-    pub struct ReferenceConfig {
-        /// The name shown in status and metrics.
-        pub name: String,
-        /// The URL of a STIX bundle of ATT&CK, or of the clusters of a MISP galaxy.
-        pub url: Option<String>,
-        /// Instead of `url`: a file, which is loaded again when it changes.
-        pub file: Option<PathBuf>,
-        /// Seconds between downloads, or between checks of the file.
-        #[serde(default, deserialize_with = "deserialize_optional_duration")]
-        pub every: Option<u64>,
-    }
-    paths: file
-}
-
-impl ReferenceConfig {
-    fn parse_location(&self) -> Result<SourceLocation<'_>, &'static str> {
-        SourceLocation::parse(self.url.as_deref(), self.file.as_deref())
-    }
-
-    fn polling_interval_s(&self) -> u64 {
-        polling_interval(self.every, self.file.as_deref(), URL_EVERY_S)
-    }
-}
-
 /// Validates the sections. The error names the invalid section and the reason.
-pub fn check_sources(sources: &[ReferenceConfig]) -> Result<(), String> {
-    check_sections(
-        "reference",
-        "cresset reference import",
-        sources.iter().map(|source| (source.name.as_str(), source.every, source.parse_location().err())),
-    )
+pub fn check_sources(sources: &[SourceSection]) -> Result<(), String> {
+    check_sections("reference", "cresset reference import", sources, |source| source.parse_location().err())
 }

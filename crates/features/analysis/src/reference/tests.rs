@@ -119,7 +119,7 @@ async fn operators_add_and_reject_aliases_and_imports_keep_that() {
 async fn a_connector_follows_a_file_or_a_url() {
     let hub = TestGateway::start().await;
     let store = ReferenceStore::new(&hub.context);
-    let section = |settings: Value| serde_json::from_value::<ReferenceConfig>(settings).unwrap();
+    let section = |settings: Value| serde_json::from_value::<SourceSection>(settings).unwrap();
     let puller = |settings| ReferenceGateway::new(&hub.context, &[section(settings)]).connectors.remove(0);
     let path = hub.data_dir().join("galaxy.json");
     let mut of_file = puller(json!({ "name": "galaxy", "file": path }));

@@ -224,11 +224,7 @@ impl ChannelPage {
 
 impl ChannelRow {
     fn new(status: ChannelStatus, viewer: &Viewer) -> Self {
-        let (tone, state) = match (&status.target.error, status.target.last_success) {
-            (Some(_), _) => (StatusTone::Bad, "Failing"),
-            (None, Some(_)) => (StatusTone::Ok, "Working"),
-            (None, None) => (StatusTone::Idle, "Not used yet"),
-        };
+        let (tone, state) = StatusTone::describe_target(&status.target);
 
         let severity = status.severity.map(|severity| format!("{} and above", text::humanise_identifier(severity)));
         let sectors = status.sectors.iter().map(humanise_sector_name);

@@ -80,10 +80,14 @@ impl DraftStore {
         Ok(self.context.storage.open(Table::ReportDraft).get_json(ROW)?.unwrap_or_default())
     }
 
+    fn create_reader(&self, alive: &Arc<()>) -> Reader<'_> {
+        let principal = internal_principal("report", Client::new(ClientKind::Person));
+        self.context.access.reader(principal, OUTPUT, Arc::downgrade(alive))
+    }
+
     fn inherit_markings(&self, draft: &mut Draft) -> Result<(), ServiceError> {
         let alive = Arc::new(());
-        let principal = internal_principal("report", Client::new(ClientKind::Person));
-        let reader = self.context.access.reader(principal, OUTPUT, Arc::downgrade(&alive));
+        let reader = self.create_reader(&alive);
 
         for choice in draft.choices.iter_mut().filter(|choice| !choice.comment.is_empty()) {
             let basis = &mut choice.basis;
@@ -99,8 +103,7 @@ impl DraftStore {
     /// withdrawn. Returns whether a comment was removed.
     fn remove_choices_on_withdrawn_objects(&self, draft: &mut Draft) -> Result<bool, ServiceError> {
         let alive = Arc::new(());
-        let principal = internal_principal("report", Client::new(ClientKind::Person));
-        let reader = self.context.access.reader(principal, OUTPUT, Arc::downgrade(&alive));
+        let reader = self.create_reader(&alive);
         let now = self.context.hub.confirmed_now();
 
         let mut has_lost_comment = false;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
 use askama::filters::HtmlSafe;
+use cresset_gateway::TargetStatus;
 use cresset_interop::alert::Geometry;
 
 /// One country a line: code, centre, whether it needs a marker to be seen, outline.
@@ -25,6 +26,17 @@ cresset_hub::states! {
         Warn = "warn",
         /// Needs action.
         Bad = "bad",
+    }
+}
+
+impl StatusTone {
+    /// The tone and the words for the state of a connector or a channel.
+    pub fn describe_target(target: &TargetStatus) -> (Self, &'static str) {
+        match (&target.error, target.last_success) {
+            (Some(_), _) => (Self::Bad, "Failing"),
+            (None, Some(_)) => (Self::Ok, "Working"),
+            (None, None) => (Self::Idle, "Not used yet"),
+        }
     }
 }
 
