@@ -16,7 +16,6 @@ use std::time::Duration;
 use cresset_policy::history::HistoryScope;
 use cresset_policy::release::Approver;
 use cresset_protocol::ids::{HubId, ObjectUuid};
-use cresset_protocol::log::leaf::LeafKind;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::{AppendResponse, StoreError};
 use parking_lot::Mutex;
@@ -128,38 +127,13 @@ impl HistoryService {
                 job.pass = Pass::default();
             }
 
-            self.catch_up_and_check_ready()?;
+            rebuild::catch_up_for_release(&self.lifecycle)?;
             let copies = self.take_next_page(&mut job)?;
             self.send_page(&snapshot, request, &mut job, copies)?;
             job.save(store, request)?;
             has_worked = true;
         }
         Ok(has_worked)
-    }
-
-    /// Lets live publishes finish, and applies logged withdrawals. Fails unless this hub may release, and its
-    /// catalog reflects its whole log.
-    fn catch_up_and_check_ready(&self) -> Result<(), ServiceError> {
-        let publisher = &self.publisher;
-        publisher.object_locks().wait_for_running_publishes();
-        publisher.check_may_publish()?;
-        publisher.check_ready().map_err(ServiceError::retryable_error)?;
-        if !publisher.log().writer.status().gate_open || self.may_have_queued_version()? {
-            return Err(log_unavailable_error());
-        }
-        // After a restore, the log may have later versions and withdrawals of the stored objects.
-        if !rebuild::is_complete(&self.lifecycle)? {
-            return Err(ServiceError::retryable_error("this hub is still recovering its objects from other hubs"));
-        }
-        let sync = &self.lifecycle.sync;
-        while sync.withdrawals.apply_withdrawals_from_logs(&sync.ingest.ingest_lock)? {}
-        Ok(())
-    }
-
-    /// Whether the log's queue may hold a version that the catalog does not show yet. Every version has a private RELEASE leaf,
-    /// whereas a TLP:RED one has no PUBLISH leaf.
-    fn may_have_queued_version(&self) -> Result<bool, StoreError> {
-        Ok(!self.publisher.store().queued_entries(LeafKind::Private)?.is_empty())
     }
 
     /// Moves a job past its next page, and returns the local copies in that page, newest first.
@@ -248,7 +222,9 @@ impl HistoryService {
                 }
 
                 // After a temporary failure, the caller repeats the whole page.
-                ExecutionOutcome::Published(_) => return Err(log_unavailable_error()),
+                ExecutionOutcome::Published(_) => {
+                    return Err(ServiceError::retryable_error("the log does not accept entries at the moment"));
+                }
                 ExecutionOutcome::Refused(_, error) if error.is_transient() => return Err(error.into()),
 
                 // A lasting refusal must not hold up the other objects.
@@ -294,8 +270,4 @@ fn has_log_position(response: &AppendResponse) -> bool {
         response,
         AppendResponse::Signed { .. } | AppendResponse::Pending { .. } | AppendResponse::Repeated { first: Some(_) }
     )
-}
-
-fn log_unavailable_error() -> ServiceError {
-    ServiceError::retryable_error("the log does not accept entries at the moment")
 }

@@ -199,9 +199,9 @@ async fn history_outlasts_a_suspension_and_a_restart_and_is_sent_once() {
 async fn a_queued_red_version_is_noticed() {
     let group = Group::start().await;
     let origin = &group.origin.services;
-    assert!(!origin.history.may_have_queued_version().unwrap());
+    assert!(!crate::lifecycle::rebuild::may_have_queued_version(&origin.history.lifecycle).unwrap());
     block_in_place(|| origin.log.writer.pause());
     let query = serde_json::from_value(json!({ "to": "EE", "lane": "urgent" })).unwrap();
     origin.publisher.publish(Some(1_001), event(1, 20, "tlp:red", "tlp:red"), query).await.unwrap();
-    assert!(origin.history.may_have_queued_version().unwrap());
+    assert!(crate::lifecycle::rebuild::may_have_queued_version(&origin.history.lifecycle).unwrap());
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_protocol::log::leaf::LeafKind;
 use cresset_provenance::StoreError;
 
 use super::{LifecycleService, own_envelopes};
@@ -46,6 +47,33 @@ pub(crate) fn rebuild_catalog_from_own_logs(lifecycle: &LifecycleService) -> Res
 /// Whether the catalog has caught up with the log, as far as other hubs have given it back.
 pub(crate) fn is_complete(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
     Ok(own_envelopes::last_envelope_recovery_counts(lifecycle)?.is_some() && rebuild_queue::is_empty(&lifecycle.log)?)
+}
+
+/// Lets live publishes finish, and applies logged withdrawals. Fails unless this hub may release, and its catalog shows every
+/// version in its log.
+pub(crate) fn catch_up_for_release(lifecycle: &LifecycleService) -> Result<(), ServiceError> {
+    let publisher = &lifecycle.publisher;
+    publisher.object_locks().wait_for_running_publishes();
+    publisher.check_may_publish()?;
+    publisher.check_ready().map_err(ServiceError::retryable_error)?;
+    if !lifecycle.log.writer.status().gate_open || may_have_queued_version(lifecycle)? {
+        return Err(ServiceError::retryable_error("the log does not accept entries at the moment"));
+    }
+
+    // After a restore, the log may have later versions and withdrawals of the stored objects.
+    if !is_complete(lifecycle)? {
+        return Err(ServiceError::retryable_error("this hub is still recovering its objects from other hubs"));
+    }
+
+    let sync = &lifecycle.sync;
+    while sync.withdrawals.apply_withdrawals_from_logs(&sync.ingest.ingest_lock)? {}
+    Ok(())
+}
+
+/// Whether the log's queue may hold a version that the catalog does not show yet. Every version has a private RELEASE leaf,
+/// whereas a TLP:RED one has no PUBLISH leaf.
+pub(crate) fn may_have_queued_version(lifecycle: &LifecycleService) -> Result<bool, StoreError> {
+    Ok(!lifecycle.store.queued_entries(LeafKind::Private)?.is_empty())
 }
 
 fn rebuild_page_or_reapply_withdrawals(lifecycle: &LifecycleService) -> Result<Next, ServiceError> {

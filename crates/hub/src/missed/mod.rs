@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::ids::{HubId, ObjectUuid};
-use cresset_protocol::log::leaf::LeafKind;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -175,22 +174,12 @@ impl MissedUpdateService {
         Ok(true)
     }
 
-    /// Lets live publishes finish, and applies logged withdrawals. Fails unless this hub may release, its catalog
-    /// shows every version in its log, and the membership is still `snapshot`.
+    /// Catches up with the log, and fails unless the membership is still `snapshot`.
     fn catch_up_and_check_ready(&self, snapshot: &Arc<MembershipSnapshot>) -> Result<(), ServiceError> {
-        let publisher = &self.publisher;
-        publisher.object_locks().wait_for_running_publishes();
-        publisher.check_may_publish()?;
-        publisher.check_ready().map_err(ServiceError::retryable_error)?;
-        if !publisher.store().queued_entries(LeafKind::Private)?.is_empty() {
-            return Err(ServiceError::retryable_error("the log does not accept entries at the moment"));
-        }
-
-        let sync = &self.lifecycle.sync;
-        while sync.withdrawals.apply_withdrawals_from_logs(&sync.ingest.ingest_lock)? {}
+        rebuild::catch_up_for_release(&self.lifecycle)?;
 
         // A hub that has just returned must be offered the version before a notice, and one that was just blocked got neither.
-        if !Arc::ptr_eq(snapshot, &publisher.membership().snapshot()) {
+        if !Arc::ptr_eq(snapshot, &self.publisher.membership().snapshot()) {
             return Err(PublishError::RosterChanged.into());
         }
         Ok(())

@@ -43,7 +43,6 @@ pub fn adopt_bundle(
     approval: &OperatorApproval,
 ) -> Result<PolicyChangeOutcome<PolicyBundle>, AdoptionError> {
     let _changing = policy.change_lock.lock();
-    let consortium = selection::load_consortium_bundle(&policy.store, &policy.membership)?;
 
     // Turn the proposal into a bundle, which must be new and within the size limit.
     let bundle = build_next_bundle(policy, proposal)?;
@@ -53,7 +52,7 @@ pub fn adopt_bundle(
     }
 
     // Check that the rules compile together with the consortium's.
-    let selection = PolicyBundleSelection { consortium, national: Some(bundle.clone()) };
+    let selection = PolicyBundleSelection::with_national(policy, Some(bundle.clone()))?;
     let engine = selection.build_engine()?;
     refuse_leaks(&selection, &proposal.policies)?;
 
@@ -127,9 +126,8 @@ fn record_approval_if_required(
 
 /// An engine with these national policies, for dry runs only.
 pub fn build_dry_run_engine(policy: &PolicyService, policies: &str) -> Result<Engine, AdoptionError> {
-    let consortium = selection::load_consortium_bundle(&policy.store, &policy.membership)?;
     let national = Some(PolicyBundle::overlay("tried", 1, Layer::National, policies));
-    Ok(PolicyBundleSelection { consortium, national }.build_engine()?)
+    Ok(PolicyBundleSelection::with_national(policy, national)?.build_engine()?)
 }
 
 /// Restores the previous national policy bundle, or none if the current one was the first.
@@ -141,8 +139,7 @@ pub fn roll_back(
     let previous = load_previous_bundle(policy)?;
 
     // Like an adoption, a rollback needs two operators if it lifts a second-person rule.
-    let consortium = selection::load_consortium_bundle(&policy.store, &policy.membership)?;
-    let selection = PolicyBundleSelection { consortium, national: previous.clone() };
+    let selection = PolicyBundleSelection::with_national(policy, previous.clone())?;
     let engine = selection.build_engine()?;
     if let Some(until) = record_approval_if_required(policy, &engine, approval)? {
         return Ok(PolicyChangeOutcome::SecondWord(until));

@@ -26,6 +26,11 @@ pub(super) struct PolicyBundleSelection {
 }
 
 impl PolicyBundleSelection {
+    /// The consortium's bundle in force, under this national one.
+    pub(super) fn with_national(policy: &PolicyService, national: Option<PolicyBundle>) -> Result<Self, PolicyError> {
+        Ok(Self { consortium: load_consortium_bundle(&policy.store, &policy.membership)?, national })
+    }
+
     /// Every layer, baseline first.
     pub(super) fn bundles(&self) -> Vec<PolicyBundle> {
         let above = self.consortium.iter().chain(&self.national).cloned();

@@ -19,7 +19,6 @@ use serde::Serialize;
 use self::arguments::{AdoptArguments, PolicyCommand, PolicyExplainArguments};
 use crate::documents::ValidatedFiles;
 use crate::explain::{self, ExplainQuery, ExplainResponse};
-use crate::impact::commands::ImpactArguments;
 use crate::impact::{self, ImpactResponse};
 use crate::policy::{self, AdoptPolicyRequest, BundleText, PolicyResponse, PreviewRequest, PreviewResponse, text};
 
@@ -47,11 +46,23 @@ pub fn run_policy_command<E: From<CommandError>>(
         PolicyCommand::Test(arguments) => cases::run_policy_tests(arguments, output),
         PolicyCommand::Adopt(arguments) => adopt_policy(&client()?, arguments, output),
         PolicyCommand::Show { layer } => show_policy(&client()?, layer.map(Into::into), output),
-        PolicyCommand::History => show_history(&client()?, output),
+        PolicyCommand::History => {
+            let history = client()?.call(policy::HISTORY, &()).map_err(CommandError::from)?;
+            output.print_success(&history, text::render_history)
+        }
         PolicyCommand::Rollback(request) => submit_policy_change(&client()?, super::ROLL_BACK, request, output),
-        PolicyCommand::Explain(arguments) => show_decision_explanation(&client()?, arguments, output),
-        PolicyCommand::WhyNot(arguments) => suggest_changes(&client()?, arguments, output),
-        PolicyCommand::WhatGot(arguments) => show_releases_to_hub(&client()?, arguments, output),
+        PolicyCommand::Explain(arguments) => {
+            let answer = fetch_explanation(&client()?, explain::EXPLAIN_OBJECT, explain::EXPLAIN_DOCUMENT, arguments)?;
+            output.print_success(&answer, explain::text::render_decisions)
+        }
+        PolicyCommand::WhyNot(arguments) => {
+            let answer = fetch_explanation(&client()?, explain::WHY_NOT_OBJECT, explain::WHY_NOT_DOCUMENT, arguments)?;
+            output.print_success(&answer, explain::text::render_suggestions)
+        }
+        PolicyCommand::WhatGot(arguments) => {
+            let releases = impact::commands::fetch_releases_made_to_hub(&client()?, arguments)?;
+            output.print_success(&releases, render_releases)
+        }
     };
     Ok(outcome?)
 }
@@ -104,10 +115,6 @@ fn show_policy(client: &ControlClient, layer: Option<Layer>, output: Output) -> 
     output.print_success(bundle, text::render_rules)
 }
 
-fn show_history(client: &ControlClient, output: Output) -> CommandResult {
-    output.print_success(&client.call(policy::HISTORY, &())?, text::render_history)
-}
-
 fn submit_policy_change<Request: Serialize>(
     client: &ControlClient,
     operation: Operation<Request, PolicyResponse>,
@@ -117,20 +124,6 @@ fn submit_policy_change<Request: Serialize>(
     let answer = client.call(operation, request)?;
     output.print(&answer, text::render_active_policy);
     Ok(if answer.second_word_until.is_some() { ExitCode::Pending } else { ExitCode::Ok })
-}
-
-fn show_decision_explanation(
-    client: &ControlClient,
-    arguments: &PolicyExplainArguments,
-    output: Output,
-) -> CommandResult {
-    let answer = fetch_explanation(client, explain::EXPLAIN_OBJECT, explain::EXPLAIN_DOCUMENT, arguments)?;
-    output.print_success(&answer, explain::text::render_decisions)
-}
-
-fn suggest_changes(client: &ControlClient, arguments: &PolicyExplainArguments, output: Output) -> CommandResult {
-    let answer = fetch_explanation(client, explain::WHY_NOT_OBJECT, explain::WHY_NOT_DOCUMENT, arguments)?;
-    output.print_success(&answer, explain::text::render_suggestions)
 }
 
 fn fetch_explanation(
@@ -156,10 +149,6 @@ fn fetch_explanation(
     let all = documents.require_single_batch()?;
     let query = ExplainQuery { media_type: documents.media_type(0).map(String::from), ..query };
     Ok(client.upload(of_document, &query, documents.append_batch(Vec::new(), all)?)?)
-}
-
-fn show_releases_to_hub(client: &ControlClient, arguments: &ImpactArguments, output: Output) -> CommandResult {
-    output.print_success(&impact::commands::fetch_releases_made_to_hub(client, arguments)?, render_releases)
 }
 
 /// Lists every release, newest first, because an older release may contain units that a newer one lacks.
