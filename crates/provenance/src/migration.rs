@@ -58,7 +58,7 @@ fn upgrade_one_version(db: &Db, version: u32, found: u32) -> Result<()> {
             rebuild::clear_feed_for_rebuild(&mut batch);
             batch.put(Cf::Meta, PLAINTEXT_KEY, []);
         }
-        // Versions 4, 5, 7 and 8 only add row formats. Raising the version keeps older programs from opening the database.
+        // Versions 4, 5 and 7 to 9 only add row formats. Raising the version keeps older programs from opening the database.
         _ => {}
     }
     batch.put(Cf::Meta, SCHEMA_KEY, (version + 1).to_be_bytes());

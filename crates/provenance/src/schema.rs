@@ -3,7 +3,7 @@
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion};
 
 /// Version of the layout on disk.
-pub const SCHEMA_VERSION: u32 = 8;
+pub const SCHEMA_VERSION: u32 = 9;
 /// Bytes of a digest that the leaf indexes hold.
 pub(crate) const DIGEST_PREFIX_BYTES: usize = 8;
 
