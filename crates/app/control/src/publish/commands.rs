@@ -104,16 +104,6 @@ fn publish_files(client: &ControlClient, arguments: &PublishArguments, output: O
     }
 
     let sender = BatchSender { client, arguments, documents: &documents, plan, policies, inputs, is_one_plan };
-    send_batches_and_print_report(&sender, batches, output)
-}
-
-/// Sends the batches of files to the hub, prints what was published, and saves the plan of a dry run if asked to.
-fn send_batches_and_print_report(
-    sender: &BatchSender<'_>,
-    batches: Vec<Range<usize>>,
-    output: Output,
-) -> CommandResult {
-    let BatchSender { documents, arguments, .. } = sender;
     let mut report = PublishCommandReport {
         answer: PublishResponse { objects: Vec::new(), plan: None, hold: None },
         further_holds: Vec::new(),
@@ -136,7 +126,7 @@ fn send_batches_and_print_report(
         files::write(path, &BASE64.decode(plan.file.as_bytes()).map_err(|_| CommandError::BadAnswer)?)?;
     }
 
-    output.print(&report, |report| report.render(documents, output));
+    output.print(&report, |report| report.render(&documents, output));
     outcome?;
     Ok(report.choose_exit_code(arguments))
 }
@@ -246,11 +236,14 @@ impl BatchSender<'_> {
         let inputs = self.collect_derivation_inputs(batch.start).map(String::from);
         let query = PublishQuery {
             derived_from_bytes: inputs.as_ref().map(|inputs| inputs.len() as u64),
+            media_type: self.documents.media_type(batch.start).map(String::from),
+            replaces: self.arguments.replaces.clone(),
+            dry_run: self.arguments.dry_run,
             hold_s: self.arguments.hold,
             policy_bytes: self.policies.as_ref().map(|policies| policies.text().len() as u64),
             plan_out: self.arguments.plan_out.is_some(),
             plan_bytes: self.plan.as_ref().map(|plan| plan.len() as u64),
-            ..self.build_query(self.documents.media_type(batch.start), self.arguments.dry_run)
+            ..self.build_query()
         };
         let front = [inputs.unwrap_or_default().into_bytes(), front.unwrap_or_default()].concat();
         let body = self.documents.append_batch(front, batch)?;
@@ -267,7 +260,7 @@ impl BatchSender<'_> {
     fn probe_whether_file_caused_error(&self, error: &CommandError) -> bool {
         let is_refusal =
             matches!(error, CommandError::Client(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Refused);
-        let query = PublishQuery { replaces: None, ..self.build_query(None, true) };
+        let query = PublishQuery { dry_run: true, ..self.build_query() };
         is_refusal && self.client.upload(PUBLISH, &query, PROBE.to_vec()).is_ok()
     }
 
@@ -277,10 +270,10 @@ impl BatchSender<'_> {
         CommandError::Input { path: self.documents.path(file).to_owned(), cause: refusal.error, hint: refusal.hint }
     }
 
-    fn build_query(&self, media_type: Option<&str>, dry_run: bool) -> PublishQuery {
+    /// The options that apply to any document.
+    fn build_query(&self) -> PublishQuery {
         let arguments = self.arguments;
         PublishQuery {
-            media_type: media_type.map(String::from),
             group: arguments.group.clone(),
             to: arguments.to.clone(),
             only: arguments.only,
@@ -289,13 +282,11 @@ impl BatchSender<'_> {
             destroy_by: arguments.destroy_by.clone(),
             retention: arguments.retention.clone(),
             matchable: arguments.matchable,
-            replaces: arguments.replaces.clone(),
             new: arguments.new,
             lane: arguments.lane.into(),
             confirm_withdrawals: arguments.confirm_withdrawals,
             max_drop: arguments.max_drop,
             confirm_edition: arguments.confirm_edition,
-            dry_run,
             ..PublishQuery::default()
         }
     }
@@ -332,12 +323,8 @@ fn describe_refused_publish(hold: &HoldResponse) -> Option<String> {
 }
 
 fn render_cancellation(answer: &HoldResponse) -> String {
-    let names = |out: bool| -> String {
-        let objects = answer.objects.iter().filter(|object| object.out == out);
-        objects.map(format_object_version).collect::<Vec<_>>().join(", ")
-    };
-    let lines = [("Cancelled before it was sent", names(false)), ("Already sent, so not cancelled", names(true))];
-    lines.iter().filter(|(_, names)| !names.is_empty()).map(|(what, names)| format!("{what}: {names}.\n")).collect()
+    let names = Vec::from_iter(answer.objects.iter().map(format_object_version));
+    format!("Cancelled before it was sent: {}.\n", names.join(", "))
 }
 
 fn format_object_version(object: &HeldObject) -> String {
@@ -484,10 +471,9 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_told_that_something_came_back_which_is_out() {
-        let text = render_cancellation(&hold(Some("the log refused the first object")));
-        assert!(text.contains("Cancelled before it was sent: 5f1c2d8e version 3.\nAlready sent"), "{text}");
-        assert!(!render_cancellation(&hold(None)).contains("Already sent"));
+    fn a_cancellation_names_each_object() {
+        let text = render_cancellation(&hold(None));
+        assert_eq!(text, "Cancelled before it was sent: 5f1c2d8e version 3, b3ac0e5e version 3.\n");
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Publishing a file of any kind: its format is recognised, or named by the publisher.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use cresset_interop::feed::{FeedOptions, is_imported_edition};
@@ -24,6 +25,9 @@ use crate::publish::{PublishError, Publisher};
 
 /// The warning for an indicator list that is held for review because it contains unrecognised text.
 pub const UNREAD_TEXT_HELD: &str = "the list waits for review, because text that is not understood may restrict it";
+
+/// A document, notes for its publisher, and for a list how each column and line was interpreted.
+type ConvertedFile = (Vec<u8>, Vec<String>, Option<ListLayout>);
 
 /// Like [`Formats::import`], but also rejects a list with a classification mark in a line that is not imported, or in its name.
 pub fn import<'f>(
@@ -111,13 +115,12 @@ impl Publisher {
     }
 
     /// Converts an uploaded file, such as a CSV list, to a document that can be published.
-    /// Returns the document, notes for the publisher, and for a list its
-    /// layout: how each column and line was interpreted. The options that it applies are taken out of `query`.
+    /// The options that it applies are taken out of `query`.
     pub async fn import_with_layout(
         self: &Arc<Self>,
         file: Vec<u8>,
         query: &mut PublishQuery,
-    ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
+    ) -> Result<ConvertedFile, ServiceError> {
         self.import_for_owner(file, query, None).await
     }
 
@@ -127,70 +130,58 @@ impl Publisher {
         file: Vec<u8>,
         query: &mut PublishQuery,
         owner: Option<ObjectUuid>,
-    ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
-        let accepts_uninspected = std::mem::take(&mut query.not_inspected);
-        let (mut document, mut notes, mut layout) = self.convert_file(file, query, owner).await?;
+    ) -> Result<ConvertedFile, ServiceError> {
+        let mut remaining = query.clone();
+        let conversion = self.run_blocking_with_service(move |service| {
+            let converted = service.convert_file(file, &mut remaining, owner)?;
+            Ok((converted, remaining))
+        });
 
-        // Give the publisher's date to values that have none.
+        let (converted, remaining) = conversion.await?;
+        *query = remaining;
+        Ok(converted)
+    }
+
+    /// Converts a file to a document, and replaces the query's import options with the resulting media type.
+    fn convert_file(
+        &self,
+        mut document: Vec<u8>,
+        query: &mut PublishQuery,
+        owner: Option<ObjectUuid>,
+    ) -> Result<ConvertedFile, ServiceError> {
+        let mut options = ConversionOptions::take_from_query(query)?;
+        let mut notes = Vec::new();
+        let mut layout = None;
+
+        // A file with a stated media type is a document already, so no import option applies to it.
+        if query.media_type.is_none() {
+            if let Some(feed) = options.feed.take() {
+                let columns = self.load_feed_columns(&feed, owner)?;
+                options.feed = Some(feed.with_earlier_columns(columns));
+            }
+            let (imported, found) = options.convert(&self.catalog.formats, document).map_err(PublishError::Intake)?;
+            query.media_type = imported.stated_media_type().map(str::to_owned);
+            (document, notes, layout) = (imported.document, imported.notes, found);
+        } else if let Some(what) = options.first_set_option_name() {
+            return Err(ServiceError::usage_error(format!("`media_type` cannot be combined with {what}")));
+        }
+
         if let Some(seen) = query.seen.take() {
-            let dated = self.run_blocking_with_service(move |_| {
-                let document = fill_missing_dates(&document, layout.as_mut(), &seen).map_err(PublishError::Intake)?;
-                Ok((document, layout))
-            });
-            (document, layout) = dated.await?;
+            document = fill_missing_dates(&document, layout.as_mut(), &seen).map_err(PublishError::Intake)?;
         }
 
         // Text that the hub does not understand might forbid sharing, so a person must read it.
-        let asks_about_text = std::mem::take(&mut query.asks_about_text);
-        if !asks_about_text && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
-            document = self
-                .run_blocking_with_service(move |_| Ok(hold_list(&document).map_err(PublishError::Intake)?))
-                .await?;
+        if !take(&mut query.asks_about_text) && layout.as_ref().is_some_and(|layout| !layout.unread.is_empty()) {
+            document = hold_list(&document).map_err(PublishError::Intake)?;
             // An earlier answer may cover the text of a feed, so its warning comes later.
             if !is_imported_edition(&document) {
                 notes.push(UNREAD_TEXT_HELD.to_owned());
             }
         }
 
-        // Record that the publisher wants the file shared although the hub cannot scan it for labels, as with an
-        // encrypted one.
-        if accepts_uninspected {
-            document = self
-                .run_blocking_with_service(move |_| Ok(accept_uninspected(&document).map_err(PublishError::Intake)?))
-                .await?;
+        if take(&mut query.not_inspected) {
+            document = accept_uninspected(&document).map_err(PublishError::Intake)?;
         }
-        Ok((document, notes, layout))
-    }
-
-    /// Converts a file to a document, and replaces the query's import options with the resulting media type. Also
-    /// returns notes on skipped parts, and the layout if the file is a list.
-    async fn convert_file(
-        self: &Arc<Self>,
-        file: Vec<u8>,
-        query: &mut PublishQuery,
-        owner: Option<ObjectUuid>,
-    ) -> Result<(Vec<u8>, Vec<String>, Option<ListLayout>), ServiceError> {
-        let mut options = ConversionOptions::take_from_query(query)?;
-
-        // A file with a stated media type is a document already, so no import option applies to it.
-        if query.media_type.is_some() {
-            if let Some(what) = options.first_set_option_name() {
-                return Err(ServiceError::usage_error(format!("`media_type` cannot be combined with {what}")));
-            }
-            return Ok((file, Vec::new(), None));
-        }
-
-        let imported = self.run_blocking_with_service(move |service| {
-            if let Some(feed) = options.feed.take() {
-                let columns = service.load_feed_columns(&feed, owner)?;
-                options.feed = Some(feed.with_earlier_columns(columns));
-            }
-            let (imported, layout) = options.convert(&service.catalog.formats, file).map_err(PublishError::Intake)?;
-            Ok((imported.stated_media_type(), imported.document, imported.notes, layout))
-        });
-
-        let (media_type, document, notes, layout) = imported.await?;
-        query.media_type = media_type.map(str::to_owned);
         Ok((document, notes, layout))
     }
 }

@@ -85,11 +85,7 @@ impl Publisher {
 
     /// Like [`Self::parse_single_object`], but returns a view that a reader can filter.
     pub fn parse_draft_view(&self, document: &[u8]) -> Result<VerifiedView, PublishError> {
-        Ok(VerifiedView::of_own(
-            self.parse_single_object(document)?,
-            Suite::Hybrid2026,
-            AttributeSeed::new(random_bytes()?),
-        )?)
+        build_draft_view(self.parse_single_object(document)?)
     }
 
     /// Like [`Self::parse_draft_view`], for each object of a document in any format.
@@ -98,8 +94,7 @@ impl Publisher {
         media_type: Option<&str>,
         document: &[u8],
     ) -> Result<Vec<VerifiedView>, PublishError> {
-        let view = |object| Ok(VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?);
-        self.parse_marked_objects(media_type, document)?.into_iter().map(view).collect()
+        self.parse_marked_objects(media_type, document)?.into_iter().map(build_draft_view).collect()
     }
 
     /// The objects of a document in any format, marked as a release would now.
@@ -151,4 +146,9 @@ impl Publisher {
         };
         Ok(Some((record.object.version, view.filter(VerifiedView::is_full))))
     }
+}
+
+/// A view that is never sent, so that any seed will do.
+fn build_draft_view(object: CtiObject) -> Result<VerifiedView, PublishError> {
+    Ok(VerifiedView::of_own(object, Suite::Hybrid2026, AttributeSeed::new(random_bytes()?))?)
 }

@@ -135,7 +135,13 @@ impl Publisher {
             let (native, parameters) =
                 self.normalise_document_and_pin_inputs(body, options, user, self.resolve_parameters(query)?).await?;
             if query.dry_run {
-                let trial = self.build_trial_engine(policies).await?;
+                let mut trial: Option<Arc<Engine>> = None;
+                if let Some(policies) = policies {
+                    let engine = self.run_blocking_with_service(move |service| {
+                        Ok(national::build_dry_run_engine(&service.policy, &policies)?)
+                    });
+                    trial = Some(engine.await?.into());
+                }
                 return Ok(PreparedPublish::DryRun(DryRun { native, parameters, trial }));
             }
             (native, PublishMode::Order(parameters))
@@ -188,18 +194,6 @@ impl Publisher {
                 None => None,
             };
             Ok((native, PublishParameters { amendments, derived_from, ..parameters }))
-        })
-        .await
-    }
-
-    /// Compiles other national policies for a dry run.
-    async fn build_trial_engine(
-        self: &Arc<Self>,
-        policies: Option<String>,
-    ) -> Result<Option<Arc<Engine>>, ServiceError> {
-        let Some(policies) = policies else { return Ok(None) };
-        self.run_blocking_with_service(move |service| {
-            Ok(Some(national::build_dry_run_engine(&service.policy, &policies)?.into()))
         })
         .await
     }

@@ -69,16 +69,8 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         uuid: plan.object.hyphenated(),
         version: plan.version.0,
         outcome: if plan.releases_nothing() { Outcome::Kept } else { Outcome::Shared },
-        causes: Vec::new(),
-        waiting: None,
         units: plan.units.len(),
         hubs: describe_hub_releases(&plan.hubs, &delivery_mode, &label_unit),
-
-        // These three are known only once the plan has been carried out.
-        queued: Vec::new(),
-        views: Vec::new(),
-        release: None,
-        refused: None,
 
         // What needs a person: parts for review, and rules that demand a second approval.
         unclear: unclear.collect(),
@@ -95,9 +87,8 @@ pub fn describe_plan_with_engine(engine: &Engine, planned: &PlannedPublish) -> P
         // What becomes of earlier versions at other hubs.
         earlier: describe_earlier_versions(planned),
         superseded_at: list_countries_with_superseded_views(planned),
-        affected: Vec::new(),
         inputs: planned.derivation.sources().map(BTreeSet::len).filter(|count| *count > 0),
-        feed: None,
+        ..PublishedObject::default()
     }
 }
 

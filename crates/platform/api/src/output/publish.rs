@@ -157,16 +157,8 @@ impl PublishText {
     }
 }
 
-/// Renders a publish response without titles, leaves and units.
-pub fn format_publish_response(answer: &PublishResponse) -> String {
-    PublishText::default().format_response(answer)
-}
-
 /// Says in a few words whether the object was released to other hubs.
 fn describe_outcome(object: &PublishedObject) -> &'static str {
-    if object.feed.as_ref().is_some_and(|feed| feed.unchanged) {
-        return "Unchanged";
-    }
     if object.refused.is_some() {
         return "NOT PUBLISHED";
     }

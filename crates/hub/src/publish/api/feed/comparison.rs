@@ -110,8 +110,7 @@ impl<'a> Comparison<'a> {
 
     /// Whether the edition or its options clearly restrict something that other hubs have.
     pub(super) fn is_stricter(&self, has_stricter_options: bool) -> bool {
-        // After a restore, any options are taken to be stricter. That must not let a broken download through.
-        (has_stricter_options && !self.before.has_unknown_recipients)
+        has_stricter_options
             || self.before.marking.as_ref().is_some_and(|list| self.edition.label > Some(list.tlp))
             || self.list_changed_markings().any(|(before, now)| self.states_restriction(before, now))
             || self.holds_released_values()

@@ -34,8 +34,6 @@ pub(super) struct Tally {
     pub(super) marking: Option<Marking>,
     /// The types of its indicators.
     pub(super) types: BTreeSet<String>,
-    /// Whether the record of its release is lost, as after a restore.
-    pub(super) has_unknown_recipients: bool,
     states_pap_amber: bool,
 }
 
@@ -90,7 +88,6 @@ impl Tally {
             values: HashMap::with_capacity(units.len()),
             marking: units.first().map(|container| container.marking.clone()),
             types: BTreeSet::new(),
-            has_unknown_recipients: released.is_none(),
             states_pap_amber: units.markings().any(|marking| marking.pap == Pap::Amber)
                 && states_pap_amber(schema, units),
         };

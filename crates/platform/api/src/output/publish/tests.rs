@@ -5,6 +5,10 @@ use cresset_hub::review::quality::report::{GuardedValue, ListedValue, QualityGap
 
 use super::*;
 
+fn format_publish_response(answer: &PublishResponse) -> String {
+    PublishText::default().format_response(answer)
+}
+
 fn unit(position: usize, label: &str, tlp: &str) -> UnitLabel {
     UnitLabel { position, label: label.into(), tlp: tlp.into() }
 }
