@@ -185,7 +185,11 @@ pub enum Reach {
 impl Reach {
     /// The reach of any stored version.
     pub fn of(record: &ObjectRecord) -> Self {
-        Terms::of(record).map_or(Self::Released, |terms| terms.reach)
+        // Earlier releases stored no terms, and kept nothing back.
+        if record.terms.is_none() {
+            return Self::Released;
+        }
+        Terms::of(record).map_or(Self::Kept, |terms| terms.reach)
     }
 
     pub const fn is_kept(self) -> bool {

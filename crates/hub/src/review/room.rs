@@ -194,6 +194,9 @@ pub(crate) fn stop_restored_entries(store: &Store) -> Result<(), StoreError> {
 
 /// Records that a person has decided on a version, since a feed may deliver it again.
 pub fn mark_reviewed(queue: &ReviewQueue, uuid: &ObjectUuid, version: ObjectVersion) -> Result<(), StoreError> {
+    if is_reviewed(queue, uuid, version)? {
+        return Ok(());
+    }
     Table::ReviewedVersions.open(&queue.store).set_number(uuid.hyphenated(), version.0)
 }
 

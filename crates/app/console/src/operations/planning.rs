@@ -120,9 +120,11 @@ impl ConsoleReleasePlanner {
 
         // The two-person rule compares the publisher with the approver, and asks how each has signed in.
         let asks_method = self.context.publisher.policy().second_person != SecondPersonRule::Any;
-        let needs_approval = plan.causes.iter().any(|cause| cause.starts_with("second-person:"));
+
+        // Whatever waits may come to need an approval.
+        let waits = !plan.causes.is_empty() || plan.options.hold_s > Some(0);
         let person = sign_in.identify_person(&reader.principal().account);
-        let publisher = if asks_method || needs_approval { person } else { plan.maker };
+        let publisher = if asks_method || waits { person } else { plan.maker };
 
         // Remove the plan first, so that a double click releases it only once.
         if !self.pending.remove(plan.id) {

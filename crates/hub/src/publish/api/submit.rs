@@ -21,7 +21,7 @@ use crate::publish::release::dispatch::{
 };
 use crate::publish::release::report::describe_plan_with_engine;
 use crate::publish::request::{Lane, PublishQuery};
-use crate::publish::response::{EncodedPlanFile, PublishResponse, PublishedObject, RepublishEffect};
+use crate::publish::response::{EncodedPlanFile, Outcome, PublishResponse, PublishedObject, RepublishEffect};
 use crate::publish::revise::republish;
 use crate::publish::versions::narrowing;
 use crate::publish::{self, PlannedPublish, PublishDocument, Publisher, derived};
@@ -71,7 +71,12 @@ impl DryRun {
         let Some(engine) = &self.trial else {
             return dry_run(service, &self.native, plans, &self.parameters, user, query);
         };
-        let objects = plans.iter().map(|planned| describe_plan_with_engine(engine, planned)).collect();
+
+        let mut objects = Vec::from_iter(plans.iter().map(|planned| describe_plan_with_engine(engine, planned)));
+        for object in objects.iter_mut().filter(|object| !object.second_person.is_empty()) {
+            object.outcome = Outcome::Waiting;
+            object.causes.extend(object.second_person.iter().map(|rule| Cause::SecondPerson(rule.rule.clone()).name()));
+        }
         Ok(PublishResponse { objects, plan: None, hold: None })
     }
 }

@@ -334,10 +334,12 @@ fn decide_document(
     for (mut planned, (number, waiting)) in plans.into_iter().zip(entries) {
         planned.causes = list_remaining_causes(service, waiting, approver);
 
-        // Nobody has seen that these hubs would get it.
+        // Nobody has seen that these hubs would get it. An embargo or a new rule is there to add some.
+        let was_embargoed = waiting.causes.iter().any(|cause| matches!(cause, Cause::Embargo(_)));
+        let may_add_hubs =
+            waiting.causes == [Cause::Signing] || was_embargoed || (waiting.is_stored && waiting.hubs.is_empty());
         let mut hubs = planned.plan.views.iter().flat_map(|view| &view.hubs);
-        let is_unseen = !waiting.hubs.is_empty() && hubs.any(|hub| !waiting.hubs.contains(hub));
-        if is_unseen && waiting.causes != [Cause::Signing] {
+        if !may_add_hubs && hubs.any(|hub| !waiting.hubs.contains(hub)) {
             planned.causes.push(Cause::Stopped("more hubs would get it than when it was published".to_owned()));
         } else {
             attach_approval(service, &mut planned, waiting, approver)?;
