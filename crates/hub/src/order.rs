@@ -197,6 +197,13 @@ impl Reach {
     }
 }
 
+/// Adds the hubs and groups that a release was addressed to.
+pub(crate) fn add_recipients_of(addressing: &mut Addressing, release: &ReleaseAudit) {
+    addressing.to.extend(&release.named);
+    addressing.groups.extend(&release.situation.addressed_groups);
+    addressing.only &= release.situation.only;
+}
+
 fn is_addressed(addressing: &Addressing) -> bool {
     addressing.only || !addressing.to.is_empty() || !addressing.groups.is_empty()
 }
@@ -220,13 +227,13 @@ pub struct EventAmendment {
 
 /// Whether the whole object that a release decision table is about may be offered for private matching.
 pub(crate) fn allows_private_matching(table: &ReleaseAudit) -> bool {
-    let container = table.container_class().and_then(|class| table.classes.get(class as usize));
+    let container = table.container_marking();
     container.is_some_and(|class| class.purposes.contains(MATCHABLE_PURPOSE))
 }
 
 /// The destroy-by time of the whole object that a release decision table is about.
 pub(crate) fn find_destruction_deadline(table: &ReleaseAudit) -> Option<UnixSeconds> {
-    table.classes.get(table.container_class()? as usize)?.destroy_by
+    table.container_marking()?.destroy_by
 }
 
 /// The changes made by publish options, by event and version.

@@ -216,6 +216,11 @@ impl ReleaseAudit {
         self.units.first().map(|run| run.class)
     }
 
+    /// The marking of the top-level unit.
+    pub fn container_marking(&self) -> Option<&MarkingClass> {
+        self.classes.get(self.container_class()? as usize)
+    }
+
     /// The logged decision for a marking class and a recipient, given by their indices.
     pub fn answer(&self, class: u32, recipient: usize) -> Option<&RecordedDecision> {
         let at = usize::try_from(class).ok()?.checked_mul(self.recipients.len())?.checked_add(recipient)?;

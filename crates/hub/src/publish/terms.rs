@@ -22,7 +22,7 @@ use super::intake::{destroy_by, marking, related};
 use super::{PlannedPublish, PublishError, Publisher};
 use crate::catalog::ownership::{Recipients, has_named_recipients, load_own_versions, load_recipients};
 use crate::membership::MembershipSnapshot;
-use crate::order::{PublishParameters, Reach, Terms, find_destruction_deadline};
+use crate::order::{PublishParameters, Reach, Terms, add_recipients_of, find_destruction_deadline};
 
 /// Addressing never has to vouch for TLP:GREEN, which every hub gets unless `--only` is given.
 const LOWEST_CEILING: Ceiling = Ceiling { tlp: Tlp::Green, covers_unlabelled: false, covers_telemetry: false };
@@ -133,9 +133,7 @@ impl TermsResolver<'_> {
             };
 
             for table in tables.iter().filter(|table| !table.is_history()) {
-                terms.addressing.to.extend(&table.named);
-                terms.addressing.groups.extend(&table.situation.addressed_groups);
-                terms.addressing.only &= table.situation.only;
+                add_recipients_of(&mut terms.addressing, table);
                 terms.source.clone_from(&table.situation.object.source);
                 terms.destroy_by = find_destruction_deadline(table);
                 raise_ceiling(&mut terms.addressing, table);

@@ -237,17 +237,17 @@ fn render_file(
     let Some(&(_, tlp, _)) = visible else { return Ok(None) };
 
     // Each directory lists its advisories in three formats. Any other name refers to a single advisory.
-    let response = if file == "index.txt" {
-        let entries = list_advisories_with_tlp(catalogue, tlp)?;
-        render_index(&entries).into_response()
-    } else if file == "changes.csv" {
-        let entries = list_advisories_with_tlp(catalogue, tlp)?;
-        build_response("text/csv", render_changes_csv(&entries).into())
-    } else if file == feed_file_name(directory) {
-        let entries = list_advisories_with_tlp(catalogue, tlp)?;
-        Json(build_feed(base, path, &format!("{tlp} advisories"), &entries)).into_response()
-    } else {
-        return render_advisory_file(catalogue, directory, file);
+    let list = || -> Result<Vec<AdvisoryEntry>, HttpError> {
+        Ok(catalogue.list_all()?.into_iter().filter(|entry| entry.hashed.tlp == tlp).collect())
+    };
+
+    let response = match file {
+        "index.txt" => render_index(&list()?).into_response(),
+        "changes.csv" => build_response("text/csv", render_changes_csv(&list()?).into()),
+        _ if file == feed_file_name(directory) => {
+            Json(build_feed(base, path, &format!("{tlp} advisories"), &list()?)).into_response()
+        }
+        _ => return render_advisory_file(catalogue, directory, file),
     };
     Ok(Some(response))
 }
@@ -269,10 +269,6 @@ fn render_advisory_file(
         ".asc" => catalogue.sign_document(&entry)?.map(|text| build_response("application/pgp-signature", text.into())),
         _ => None,
     })
-}
-
-fn list_advisories_with_tlp(catalogue: &AdvisoryCatalogue<'_>, tlp: Tlp) -> Result<Vec<AdvisoryEntry>, HttpError> {
-    Ok(catalogue.list_all()?.into_iter().filter(|entry| entry.hashed.tlp == tlp).collect())
 }
 
 fn build_response(media_type: &'static str, body: Vec<u8>) -> Response {

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use cresset_crypto::envelope::Payload;
-use cresset_interop::ParsedObject;
 use cresset_policy::plan::{DeliveryMode, PlannedView};
 use cresset_policy::{Lane, ReleaseAudit};
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, SECONDS_PER_DAY, UnixSeconds};
@@ -142,7 +141,7 @@ fn was_sent_unredacted(
     let Some((classes, _)) = table.groups_of_recipients().into_iter().find(|(_, group)| group == hubs) else {
         return Ok(false);
     };
-    let has_every_unit = table.units.iter().map(|run| u64::from(run.count)).sum::<u64>() == copy.units
+    let has_every_unit = table.unit_count() == copy.units
         && table.units.iter().all(|run| classes.get(&run.class).is_some_and(BTreeSet::is_empty));
     let Some(stored) = service.store.objects.chunked(&copy.object)? else { return Ok(false) };
     if !has_every_unit || !stored.is_full() {
@@ -245,13 +244,7 @@ impl SentView {
         let snapshot = service.membership.snapshot();
         let engine = service.policy.engine_for_release(&snapshot)?;
         let planner = Planner::new(service, &snapshot, &engine, &PublishParameters::default())?;
-        let mut parameters = PublishParameters::from_release_audit(&self.table, None);
-        parameters.addressing.to.retain(|named| planner.recipients.iter().any(|recipient| recipient.hub == *named));
-
-        let mut object = self.object.clone();
-        engine.label(&mut object);
-        let parsed = ParsedObject { object, warnings: Vec::new() };
-        let current_plan = planner.plan_object_about(parsed, &parameters, self.table.victim_sectors())?.plan;
+        let current_plan = planner.plan_like_release(self.object.clone(), &self.table)?.plan;
         let Some(view) = current_plan.views.iter().find(|view| view.hubs.contains(&hub)) else { return Ok(false) };
 
         let lacks_approval = current_plan.audit.needs_second_person() && self.table.approval.is_none();

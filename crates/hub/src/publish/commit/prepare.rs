@@ -165,7 +165,8 @@ fn find_repeat(
     check_not_withdrawn(planned, records)?;
 
     // A file that differs only in formatting is a repeat too: take over the stored digest, and look again.
-    if previous.is_none() && adopt_digest_if_reformatted(service, planned)? {
+    let releases_document = !planned.plan.releases_nothing() && planned.foreign.is_none() && planned.history.is_none();
+    if previous.is_none() && releases_document && adopt_stored_digest(service, &mut planned.parsed.object)? {
         return find_previous_publish(service, planned);
     }
     Ok(previous)
@@ -213,35 +214,15 @@ fn plan_log_changes_and_redeliver(
     planned.has_unknown_holders = supersession.has_unknown_holders;
     planned.earlier_holders = supersession.holders;
 
-    // A repeat is delivered again, and needs a new release if its old messages cannot be reused.
-    let is_released_again = previous.is_some() && !redeliver_if_newest(service, planned, &records)?;
+    // A repeat is delivered again, and needs a new release if its old messages cannot be reused. But a restored recipient
+    // must not get an outdated version without its successor.
+    let is_newest = records.iter().all(|record| record.object.version <= planned.plan.version);
+    let is_released_again = previous.is_some() && is_newest && !requeue_planned_views(service, planned)?;
 
     // A version that goes to nobody is logged only if this hub has to store it.
     let logs_version =
         if releases_nothing { supersession.stores_version } else { previous.is_none() || is_released_again };
     Ok(LogChanges { previous, has_versions, logs_version, is_released_again, notices: supersession.notices })
-}
-
-/// Takes over the stored digest if a file to be released differs only in formatting. Returns whether it did.
-fn adopt_digest_if_reformatted(service: &Publisher, planned: &mut PlannedPublish) -> Result<bool, PublishError> {
-    let is_from_document = planned.foreign.is_none() && planned.history.is_none();
-    if planned.plan.releases_nothing() || !is_from_document {
-        return Ok(false);
-    }
-    adopt_stored_digest(service, &mut planned.parsed.object)
-}
-
-/// Queues the direct views of a repeated publish again. Returns `false` if that takes a new release.
-fn redeliver_if_newest(
-    service: &Publisher,
-    planned: &PlannedPublish,
-    own_records: &[ObjectRecord],
-) -> Result<bool, PublishError> {
-    // A restored recipient must not get an outdated version without its successor.
-    if own_records.iter().any(|record| record.object.version > planned.plan.version) {
-        return Ok(true);
-    }
-    Ok(requeue_planned_views(service, planned)?)
 }
 
 /// Builds all log entries (leaves) of one publish, in this order: the new version, notices to hubs that have an

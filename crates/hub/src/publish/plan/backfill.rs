@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use cresset_interop::ParsedObject;
 use cresset_policy::ReleaseAudit;
 use cresset_policy::history::HistoryRecord;
 use cresset_protocol::ids::HubId;
@@ -57,15 +56,9 @@ fn plan_history_candidate(
     let service = planner.service;
     let view = service.catalog.open_if_readable(&copy.object)?;
     let Some(view) = view.filter(|view| view.share().origin_proof.is_none()) else { return Ok(None) };
-    let Some(mut object) = rebuild_stored_object(service, &view, earlier) else { return Ok(None) };
+    let Some(object) = rebuild_stored_object(service, &view, earlier) else { return Ok(None) };
 
-    // If the default label of its source has changed, the object no longer matches its root, and is refused.
-    planner.engine.label(&mut object);
-
-    let mut parameters = PublishParameters::from_release_audit(earlier, None);
-    parameters.addressing.to.retain(|named| planner.recipients.iter().any(|recipient| recipient.hub == *named));
-    let parsed = ParsedObject { object, warnings: Vec::new() };
-    let mut planned = planner.plan_object_about(parsed, &parameters, earlier.victim_sectors())?;
+    let mut planned = planner.plan_like_release(object, earlier)?;
     planned.plan = planned.plan.into_history(planner.engine, earlier, &record.scope, hubs)?;
     planned.seed = view.seed().cloned();
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cresset_interop::intake::{IntakeSummary, StatedLabel};
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_policy::plan::ReleaseOrigin;
-use cresset_policy::{Addressing, Engine, Lane, Recipient, ReleasePlan, plan_release_in};
+use cresset_policy::{Addressing, Engine, Lane, Recipient, ReleaseAudit, ReleasePlan, plan_release_in};
 use cresset_protocol::ids::{HubId, ObjectVersion, RosterDigest};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::marking::Tlp;
@@ -162,9 +162,9 @@ pub fn plan_already_marked_object(
 pub(in crate::publish) struct Planner<'a> {
     pub(in crate::publish) service: &'a Publisher,
     pub(in crate::publish) engine: &'a Engine,
-    pub(in crate::publish) roster: RosterDigest,
-    pub(in crate::publish) recipients: Vec<Recipient>,
-    pub(in crate::publish) origin: ReleaseOrigin,
+    roster: RosterDigest,
+    recipients: Vec<Recipient>,
+    origin: ReleaseOrigin,
     terms: TermsResolver<'a>,
 }
 
@@ -232,7 +232,8 @@ impl<'a> Planner<'a> {
         parsed: ParsedObject,
         parameters: &PublishParameters,
     ) -> Result<PlannedPublish, PublishError> {
-        self.plan_object_about(parsed, parameters, Sectors::default())
+        let resolved = self.terms.resolve(&parsed.object, parameters)?;
+        self.plan_under_terms(parsed, parameters, resolved, Sectors::default())
     }
 
     /// Decides a derived object again if its inputs are about further sectors.
@@ -273,15 +274,21 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Like [`Self::plan_object`], for a version whose earlier release was decided with `sectors`.
-    pub(in crate::publish) fn plan_object_about(
+    /// Plans a stored version with the addressing and sectors of its `earlier` release.
+    pub(in crate::publish) fn plan_like_release(
         &self,
-        parsed: ParsedObject,
-        parameters: &PublishParameters,
-        sectors: Sectors,
+        mut object: CtiObject,
+        earlier: &ReleaseAudit,
     ) -> Result<PlannedPublish, PublishError> {
-        let resolved = self.terms.resolve(&parsed.object, parameters)?;
-        self.plan_under_terms(parsed, parameters, resolved, sectors)
+        // If the default label of its source has changed, the object no longer matches its root, and is refused.
+        self.engine.label(&mut object);
+
+        let parameters = PublishParameters::from_release_audit(earlier, None);
+        let mut resolved = self.terms.resolve(&object, &parameters)?;
+        resolved.addressing.to.retain(|named| self.recipients.iter().any(|recipient| recipient.hub == *named));
+
+        let parsed = ParsedObject { object, warnings: Vec::new() };
+        self.plan_under_terms(parsed, &parameters, resolved, earlier.victim_sectors())
     }
 
     fn plan_under_terms(

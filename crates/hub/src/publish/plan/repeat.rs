@@ -184,7 +184,7 @@ fn changes_object(
     let now = planned.overrides.unwrap_or_default();
     let omits_option = (before.label.is_some() && now.label.is_none())
         || (before.distribution.is_some() && now.distribution.is_none());
-    let stored_tlp = table.as_ref().and_then(|table| Some(table.classes.get(table.container_class()? as usize)?.tlp));
+    let stored_tlp = table.as_ref().and_then(|table| Some(table.container_marking()?.tlp));
     let states_nothing = planned.obstacle.as_ref().is_some_and(|obstacle| obstacle.stated <= stored_tlp);
     if (omits_option && states_nothing) || (is_answered && !planned.plan.unclear().is_empty()) {
         return Ok(false);

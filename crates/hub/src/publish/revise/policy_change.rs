@@ -295,7 +295,7 @@ impl Judge<'_> {
     }
 
     fn decide_share(&self, mut table: ReleaseAudit) -> Option<Effect> {
-        let container = table.classes.get(table.container_class()? as usize)?.clone();
+        let container = table.container_marking()?.clone();
         let object = &table.situation.object;
         let resolver = TermsResolver { service: self.service, snapshot: self.snapshot, engine: self.engine };
         let standing =

@@ -13,7 +13,7 @@ use cresset_provenance::objects::ObjectRef;
 use crate::catalog::superseded::SupersededScope;
 use crate::log::is_append_accepted;
 use crate::membership::MembershipSnapshot;
-use crate::order::PublishParameters;
+use crate::order::{PublishParameters, add_recipients_of};
 use crate::publish::commit::execute::log_supersession_notices;
 use crate::publish::plan::suppressed;
 use crate::publish::supersede::notices::{SupersessionPlan, choose_notice_version};
@@ -113,9 +113,7 @@ fn replan_newest_version(
 
     // Address it to everyone that any release of the version was addressed to.
     for other in &behind.tables {
-        parameters.addressing.to.extend(&other.named);
-        parameters.addressing.groups.extend(&other.situation.addressed_groups);
-        parameters.addressing.only &= other.situation.only;
+        add_recipients_of(&mut parameters.addressing, other);
     }
 
     let parsed = ParsedObject { object, warnings: Vec::new() };

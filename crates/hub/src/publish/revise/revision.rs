@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, RandomState};
 use cresset_crypto::random_bytes;
 use cresset_interop::Format;
 use cresset_interop::fields::text;
-use cresset_policy::{Ceiling, Overrides};
+use cresset_policy::Ceiling;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit, UnitKind};
@@ -20,14 +20,14 @@ use jiff::Timestamp;
 use crate::catalog::ownership::load_own_versions;
 use crate::catalog::{VERSION_STEP, lineage};
 use crate::error::ServiceError;
-use crate::inputs::{DerivationInput, DerivationInputs};
+use crate::inputs::DerivationInput;
 use crate::order::PublishParameters;
 use crate::publish::erasure::UnitEdit;
 use crate::publish::intake::normalise::{self, IntakeOptions};
 use crate::publish::intake::{numbering, related};
 use crate::publish::release::dispatch::{self, ReleaseRequest};
 use crate::publish::response::PublishedObject;
-use crate::publish::versions::history::{ReleaseRecord, load_current_object_and_parameters};
+use crate::publish::versions::history::load_current_object_and_parameters;
 use crate::publish::{PublishError, Publisher};
 
 pub(crate) struct RevisedDocument {
@@ -167,7 +167,8 @@ fn normalise_and_validate_revision(
 ) -> Result<RevisedDocument, ServiceError> {
     // Run a revision through intake with the operator's earlier label, which not every format keeps in its units.
     let format = service.find_format(parameters.media_type.as_deref());
-    let overrides = load_own_overrides(service, uuid)?;
+    let newest = load_own_versions(&service.catalog, uuid)?.pop();
+    let overrides = newest.map(|copy| numbering::load_overrides(service, &copy)).transpose()?.unwrap_or_default();
     let options = IntakeOptions { label: overrides.label, matchable: parameters.matchable, ..IntakeOptions::default() };
 
     let (document, mut amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
@@ -185,23 +186,14 @@ fn normalise_and_validate_revision(
 
         // A revision with a new UUID would lose the list of objects that it is derived from, so copy that list.
         if next.uuid != *uuid
-            && let Some(inputs) = load_derivation_inputs(service, uuid, version)?
+            && let Some(sources) = lineage::load_sources(&service.store, uuid, version)?
         {
-            parameters.derived_from = Some(Box::new(inputs));
+            let inputs =
+                sources.iter().map(|source| DerivationInput { uuid: source.uuid, version: Some(source.version) });
+            parameters.derived_from = Some(Box::new(inputs.collect()));
         }
     }
     Ok(RevisedDocument { document, parameters })
-}
-
-/// The objects that a local version is derived from, if any are recorded.
-fn load_derivation_inputs(
-    service: &Publisher,
-    uuid: &ObjectUuid,
-    version: ObjectVersion,
-) -> Result<Option<DerivationInputs>, ServiceError> {
-    let Some(sources) = lineage::load_sources(&service.store, uuid, version)? else { return Ok(None) };
-    let inputs = sources.iter().map(|source| DerivationInput { uuid: source.uuid, version: Some(source.version) });
-    Ok(Some(inputs.collect()))
 }
 
 /// [`prepare_revision`] for an object that is not published yet: its document, in the same version.
@@ -275,11 +267,6 @@ impl RevisedDocument {
             None => Ok(published),
         }
     }
-}
-
-fn load_own_overrides(service: &Publisher, uuid: &ObjectUuid) -> Result<Overrides, ServiceError> {
-    let Some(newest) = load_own_versions(&service.catalog, uuid)?.pop() else { return Ok(Overrides::default()) };
-    Ok(ReleaseRecord::read(service, &newest.object)?.and_then(|release| release.overrides).unwrap_or_default())
 }
 
 /// Edits units in place. Removals are only recorded, because formats rebuild valid documents from redacted views, not from

@@ -11,7 +11,7 @@ use cresset_policy::sharing::NOTICES;
 use cresset_policy::{Addressing, MarkingClass};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
-use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
+use cresset_protocol::object::marking::{HandlingRules, Marking};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
@@ -147,7 +147,13 @@ fn add_supersession_notices(
         }
 
         // Fail if a recipient already got a notice under this version number: it cannot get content under it too.
-        refuse_version_used_by_notice(service, planned, &holders, &recipients)?;
+        let held = holders.version;
+        if choose_notice_version(held, version) == version
+            && !holders.hubs.is_disjoint(&recipients)
+            && was_notice_sent(service, &uuid, held, &Vec::from_iter(holders.hubs.iter().copied()))?
+        {
+            return Err(PublishError::Superseded { uuid: uuid.hyphenated(), version });
+        }
 
         // Those that get the new version need no notice.
         holders.hubs.retain(|hub| !recipients.contains(hub));
@@ -159,24 +165,6 @@ fn add_supersession_notices(
     Ok(())
 }
 
-/// Fails if a recipient got a notice under the planned version's number, since it cannot get content under it too.
-fn refuse_version_used_by_notice(
-    service: &Publisher,
-    planned: &PlannedPublish,
-    holders: &VersionHolders,
-    recipients: &BTreeSet<HubId>,
-) -> Result<(), PublishError> {
-    let uuid = planned.plan.object;
-    let version = planned.plan.version;
-    let held = holders.version;
-
-    let has_taken_version = choose_notice_version(held, version) == version && !holders.hubs.is_disjoint(recipients);
-    if has_taken_version && was_notice_sent(service, &uuid, held, &Vec::from_iter(holders.hubs.iter().copied()))? {
-        return Err(PublishError::Superseded { uuid: uuid.hyphenated(), version });
-    }
-    Ok(())
-}
-
 /// Numbers a notice just below the new version if there is room, so that its recipients can still receive that version later.
 pub(in crate::publish) fn choose_notice_version(held: ObjectVersion, new: ObjectVersion) -> ObjectVersion {
     let before = ObjectVersion(new.0.saturating_sub(1));
@@ -184,7 +172,8 @@ pub(in crate::publish) fn choose_notice_version(held: ObjectVersion, new: Object
 }
 
 impl SupersessionPlan {
-    /// Adds the notice that tells `holders` of a later version.
+    /// Adds the notice that tells `holders` of a later version, unless it was sent before or may not be sent. Either way,
+    /// records which hubs are notified and which are not.
     pub(in crate::publish) fn add_notice_for_holders(
         &mut self,
         service: &Publisher,
@@ -193,16 +182,33 @@ impl SupersessionPlan {
         holders: &VersionHolders,
         parameters: &PublishParameters,
     ) -> Result<(), PublishError> {
-        let VersionHolders { version: held, class, hubs, .. } = holders;
-        let planned = plan_supersession_notice(
-            service,
-            format,
-            (uuid, choose_notice_version(*held, later)),
-            class,
-            hubs,
-            parameters.urgent,
-        )?;
-        self.add_planned_notice(service, SupersessionNotice { held: *held, planned }, class.tlp, hubs.clone())
+        let held = holders.version;
+        let version = choose_notice_version(held, later);
+        let planned = plan_supersession_notice(service, format, (uuid, version), holders, parameters.urgent)?;
+        let plan = &planned.plan;
+
+        // Whether a notice has views, and each of them was sent before.
+        let mut is_sent = !plan.views.is_empty();
+        for view in &plan.views {
+            is_sent &= was_notice_sent(service, &plan.object, held, &view.hubs)?;
+        }
+
+        // Notices go out automatically, so none can be sent that needs a second person's approval. An emergency
+        // stop blocks them too.
+        let may_send = !plan.audit.needs_second_person() && service.log.check_may_log_release().is_ok();
+
+        // A hub is reached if the notice goes out, now or earlier, and policy lets that hub have it.
+        let views = if is_sent || may_send { plan.views.as_slice() } else { &[] };
+        let (reached, missed) =
+            holders.hubs.iter().copied().partition(|hub| views.iter().any(|view| view.hubs.contains(hub)));
+        let tlp = holders.class.tlp;
+        self.add_holders_if_any(EarlierVersionHolders { version: held, tlp, hubs: reached, notified: true });
+        self.add_holders_if_any(EarlierVersionHolders { version: held, tlp, hubs: missed, notified: false });
+
+        if may_send && !is_sent && !plan.views.is_empty() {
+            self.notices.push(SupersessionNotice { held, planned });
+        }
+        Ok(())
     }
 
     /// Records that `holders` get no notice.
@@ -216,40 +222,6 @@ impl SupersessionPlan {
         });
     }
 
-    /// Takes a prepared notice, which tells `hubs` to stop serving an outdated version whose successor they do not
-    /// get, and queues it unless it was sent before or may not be sent. Either way, records which hubs are notified
-    /// and which are not. `tlp` is the label of the version that they hold.
-    fn add_planned_notice(
-        &mut self,
-        service: &Publisher,
-        notice: SupersessionNotice,
-        tlp: Tlp,
-        hubs: BTreeSet<HubId>,
-    ) -> Result<(), PublishError> {
-        let plan = &notice.planned.plan;
-
-        // Whether a notice has views, and each of them was sent before.
-        let mut is_sent = !plan.views.is_empty();
-        for view in &plan.views {
-            is_sent &= was_notice_sent(service, &plan.object, notice.held, &view.hubs)?;
-        }
-
-        // Notices go out automatically, so none can be sent that needs a second person's approval. An emergency
-        // stop blocks them too.
-        let may_send = !plan.audit.needs_second_person() && service.log.check_may_log_release().is_ok();
-
-        // A hub is reached if the notice goes out, now or earlier, and policy lets that hub have it.
-        let views = if is_sent || may_send { plan.views.as_slice() } else { &[] };
-        let (reached, missed) = hubs.into_iter().partition(|hub| views.iter().any(|view| view.hubs.contains(hub)));
-        self.add_holders_if_any(EarlierVersionHolders { version: notice.held, tlp, hubs: reached, notified: true });
-        self.add_holders_if_any(EarlierVersionHolders { version: notice.held, tlp, hubs: missed, notified: false });
-
-        if may_send && !is_sent && !plan.views.is_empty() {
-            self.notices.push(notice);
-        }
-        Ok(())
-    }
-
     fn add_holders_if_any(&mut self, holders: EarlierVersionHolders) {
         if !holders.hubs.is_empty() {
             self.holders.push(holders);
@@ -261,17 +233,16 @@ fn plan_supersession_notice(
     service: &Publisher,
     format: &dyn Format,
     (uuid, version): (ObjectUuid, ObjectVersion),
-    class: &MarkingClass,
-    hubs: &BTreeSet<HubId>,
+    holders: &VersionHolders,
     urgent: bool,
 ) -> Result<PlannedPublish, PublishError> {
-    let marking = build_notice_marking(class).map_err(|error| PublishError::Parse(error.into()))?;
+    let marking = build_notice_marking(&holders.class).map_err(|error| PublishError::Parse(error.into()))?;
     let object = format.superseded(uuid, version, &marking).map_err(PublishError::Parse)?;
 
     // A notice has no secret content. A fixed seed gives a repeated notice the same root, so recipients see no conflict.
     let seed = AttributeSeed::new(object.native_digest);
 
-    let addressing = Addressing { to: hubs.clone(), only: true, ..Addressing::default() };
+    let addressing = Addressing { to: holders.hubs.clone(), only: true, ..Addressing::default() };
 
     // It has no inputs, whose sectors could make a rule stop it.
     let derived_from = Some(Box::default());

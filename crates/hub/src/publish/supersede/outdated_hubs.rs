@@ -155,7 +155,7 @@ pub(in crate::publish) fn released_classes(table: &ReleaseAudit, position: usize
 fn find_permitted_classes<'t>(engine: &Engine, table: &'t ReleaseAudit, hub: &HubPrincipal) -> Vec<&'t MarkingClass> {
     let is_permitted = |class: &MarkingClass| engine.decide(&table.input_for(class.clone(), hub.clone())).is_permit();
 
-    let container = table.container_class().and_then(|class| table.classes.get(class as usize));
+    let container = table.container_marking();
     if !container.is_some_and(is_permitted) {
         return Vec::new();
     }

@@ -7,7 +7,7 @@ use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::{ParsedObject, fields};
 use cresset_policy::detectors::stated_kind_in;
 use cresset_policy::{Addressing, Overrides, ReleaseAudit};
-use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::{CtiObject, ObjectKind};
 use cresset_protocol::object::schema::FieldRoles;
 use cresset_protocol::object::units::Units;
@@ -18,7 +18,7 @@ use crate::catalog::history;
 use crate::catalog::ownership::{Recipients, load_recipients};
 use crate::catalog::views::reorder_container_first;
 use crate::error::ServiceError;
-use crate::order::PublishParameters;
+use crate::order::{PublishParameters, add_recipients_of};
 use crate::publish::{PublishError, Publisher};
 
 /// The newest version of a local object.
@@ -88,19 +88,6 @@ impl PublishedVersion {
         Ok((parsed, PublishParameters::from_release_audit(table, *overrides)))
     }
 
-    /// [`Self::to_object_and_parameters`] if the addressing is lost: only for hubs that have all of the version, so that nobody gets more than before.
-    fn build_object_addressed_to_holders(
-        &self,
-        service: &Publisher,
-        copy: &ObjectRef,
-        hubs: BTreeSet<HubId>,
-    ) -> Result<(ParsedObject, PublishParameters), ServiceError> {
-        let kind = stated_kind_in(service.catalog.formats.schema(&self.media_type), &self.units);
-        let addressing = Addressing { to: hubs, only: true, ..Addressing::default() };
-        let parameters = PublishParameters { addressing, ..PublishParameters::default() };
-        Ok((self.to_parsed_object(copy.uuid, copy.version, kind)?, parameters))
-    }
-
     fn to_parsed_object(
         &self,
         uuid: ObjectUuid,
@@ -166,18 +153,20 @@ pub(in crate::publish) fn load_current_object_and_parameters(
 
     // If a restore has lost the record of its release, only the hubs that are known to have it can be addressed.
     let published = PublishedVersion::load_newest(service, uuid)?;
-    let (parsed, PublishParameters { mut addressing, urgent, .. }) = match load_recipients(&service.catalog, &record)? {
-        Recipients::Unknown(hubs) if published.releases.is_empty() => {
-            published.build_object_addressed_to_holders(service, &record.object, hubs)?
+    let (parsed, mut addressing, urgent) = match load_recipients(&service.catalog, &record)? {
+        Recipients::Unknown(to) if published.releases.is_empty() => {
+            let kind = stated_kind_in(service.catalog.formats.schema(&published.media_type), &published.units);
+            let parsed = published.to_parsed_object(*uuid, record.object.version, kind)?;
+            (parsed, Addressing { to, only: true, ..Addressing::default() }, false)
         }
-        _ => published.to_object_and_parameters()?,
+        _ => {
+            let (parsed, last) = published.to_object_and_parameters()?;
+            (parsed, last.addressing, last.urgent)
+        }
     };
 
     for release in &published.releases {
-        // Add the hubs and groups that a release was addressed to.
-        addressing.to.extend(&release.table.named);
-        addressing.groups.extend(&release.table.situation.addressed_groups);
-        addressing.only &= release.table.situation.only;
+        add_recipients_of(&mut addressing, &release.table);
     }
 
     let parameters = PublishParameters {

@@ -71,7 +71,7 @@ fn load_releases(catalog: &Catalog, record: &ObjectRecord) -> Result<Vec<Release
     match load_recipients(catalog, record)? {
         Recipients::Recorded(tables) => {
             for table in tables {
-                let class = table.container_class().and_then(|class| table.classes.get(class as usize)).cloned();
+                let class = table.container_marking().cloned();
                 let hubs = table.groups_of_recipients().into_values().flatten().collect();
                 releases.extend(class.map(|class| Release { class, hubs }));
             }

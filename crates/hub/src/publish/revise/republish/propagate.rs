@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use cresset_interop::stix::graph::{self, Link, MarkingChange};
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
@@ -318,7 +318,13 @@ fn republish_if_changed(
     cause: &ObjectUuid,
 ) -> Result<Option<RepublishedVersion>, ServiceError> {
     let Some(record) = service.catalog.current_version(uuid)?.live().filter(is_own_stix) else { return Ok(None) };
-    clear_issued_version_or_fail(service, uuid, record.object.version)?;
+
+    // The next version is built from the stored one, so a later one that was issued must be stored first.
+    let progress = &service.related.progress;
+    if progress.lock().issued.get(uuid).is_some_and(|issued| *issued > record.object.version) {
+        return Err(ServiceError::retryable_error("the previous change is not signed yet"));
+    }
+    progress.lock().issued.remove(uuid);
 
     let next = NextVersion::plan(&mut StixLookup::new(service)?, uuid, Some(cause))?
         .filter(NextVersion::should_publish_automatically);
@@ -330,24 +336,9 @@ fn republish_if_changed(
     // it for the check above.
     let stored = service.catalog.current_version(uuid)?.live().filter(|record| record.object.version == version);
     if stored.is_none() && !response.is_unsent() {
-        service.related.progress.lock().issued.insert(*uuid, version);
+        progress.lock().issued.insert(*uuid, version);
     }
     Ok(stored.map(|record| RepublishedVersion { record, is_partial }))
-}
-
-/// Forgets the version that was last issued for a document. Fails if it is later than the `stored` one, from which
-/// the next is built, so that the caller retries.
-fn clear_issued_version_or_fail(
-    service: &Publisher,
-    uuid: &ObjectUuid,
-    stored: ObjectVersion,
-) -> Result<(), ServiceError> {
-    let progress = &service.related.progress;
-    if progress.lock().issued.get(uuid).is_some_and(|issued| *issued > stored) {
-        return Err(ServiceError::retryable_error("the previous change is not signed yet"));
-    }
-    progress.lock().issued.remove(uuid);
-    Ok(())
 }
 
 /// Publishes a stored STIX document again after its handling rules (markings) have changed. Stricter markings go
