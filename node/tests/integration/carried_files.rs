@@ -75,7 +75,7 @@ fn mark(file: &[u8], about: FileImportOptions<'_>) -> Result<CtiObject, Detector
         format.normalise(imported.document, &IntakeContext { secret: &[7; 32], groups: &[] }).unwrap().document;
     let summary = format.summarise(&document).unwrap().remove(0);
     let label = summary.takes_label(Tlp::Green).then_some(Tlp::Green);
-    let amendment = Amendment { label, timestamp: summary.timestamp.or(Some(1)), distribution: None };
+    let amendment = Amendment { label, timestamp: summary.timestamp.or(Some(1)), ..Amendment::default() };
 
     let mut parsed = format.parse_all(&format.amend(document, &[amendment]).unwrap()).unwrap().remove(0);
     let files = signs::restrict_and_read_files(format, &mut parsed, &BTreeMap::new()).unwrap();
