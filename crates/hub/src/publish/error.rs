@@ -365,7 +365,7 @@ mod tests {
     /// Connectors and clients never retry an event that the hub reports as invalid.
     #[test]
     fn a_passing_fault_is_no_refusal() {
-        for error in [PublishError::HoldsFull, PublishError::WriterStuck, PublishError::PolicyChanged] {
+        for error in [PublishError::RoomFull, PublishError::WriterStuck, PublishError::PolicyChanged] {
             assert_eq!(ServiceError::from(error).kind, ErrorKind::Busy);
         }
         assert_eq!(ServiceError::from(PublishError::Incomplete("a title".into())).kind, ErrorKind::Invalid);

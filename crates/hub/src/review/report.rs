@@ -112,7 +112,7 @@ mod tests {
 
     use super::*;
     use crate::order::PublishParameters;
-    use crate::review::local_case::RuleQuestion;
+    use crate::review::RuleQuestion;
 
     fn case(n: u8, source: &str, units: &[u32]) -> Waiting {
         let question = RuleQuestion {
@@ -120,15 +120,12 @@ mod tests {
             words: "no TLP stated".into(),
             units: units.to_vec(),
         };
+        let object = (ObjectUuid([n; 16]), ObjectVersion(1));
         Waiting {
-            uuid: ObjectUuid([n; 16]),
-            version: ObjectVersion(1),
             title: format!("Beacon {n}"),
             source: source.into(),
             questions: vec![question],
-            order: PublishParameters::default(),
-            since: UnixSeconds(u64::from(n)),
-            overrides: None,
+            ..Waiting::new(object, PublishParameters::default(), UnixSeconds(u64::from(n)))
         }
     }
 
