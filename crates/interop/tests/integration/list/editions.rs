@@ -89,10 +89,7 @@ fn a_list_without_entries_is_an_empty_edition_and_an_error_message_is_none() {
         ("eins,zwei\na.example,b.example\n", None),
     ] {
         let imported = formats.import_with_options(text.into(), FileImportOptions::default(), &options, 1 << 20).ok();
-        assert_eq!(
-            imported.map(|(list, _)| ListDocument::parse(&list.document).unwrap().value_count()),
-            values,
-            "{text}"
-        );
+        let event = imported.map(|(list, _)| serde_json::from_slice::<serde_json::Value>(&list.document).unwrap());
+        assert_eq!(event.map(|event| event["Event"]["Attribute"].as_array().map_or(0, Vec::len)), values, "{text}");
     }
 }
