@@ -118,7 +118,10 @@ impl TermsResolver<'_> {
         parameters: &PublishParameters,
     ) -> Result<Terms, PublishError> {
         let Some(newest) = copies.last() else { return Ok(Terms::default()) };
-        let mut terms = Terms { reach: Reach::Released, ..Terms::default() };
+
+        // A version that a restore has lost may have been kept. Without its content, it has no readers to preserve.
+        let reach = if newest.data_key.is_none() { Reach::Kept } else { Reach::Released };
+        let mut terms = Terms { reach, ..Terms::default() };
         terms.addressing.only = true;
 
         for copy in copies.iter().filter(|copy| copy.object.version == newest.object.version) {
