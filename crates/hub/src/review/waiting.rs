@@ -52,6 +52,9 @@ pub struct Waiting {
     /// Its strictest label. Releases up to 0.5.0 did not record it.
     #[n(10)]
     pub tlp: Option<Tlp>,
+    /// The PAP of the object as a whole.
+    #[n(18)]
+    pub pap: Option<Pap>,
     /// The hubs that would get a part of it.
     #[cbor(n(11), default, skip_if = "BTreeSet::is_empty")]
     pub hubs: BTreeSet<HubId>,
@@ -205,6 +208,7 @@ impl Waiting {
             causes: Vec::new(),
             publisher: None,
             tlp: None,
+            pap: None,
             hubs: BTreeSet::new(),
             approval: None,
             position: 0,

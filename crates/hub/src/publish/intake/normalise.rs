@@ -282,14 +282,14 @@ fn assign_version_by_content(
         if !is_feed_edition_stale(service, &record)? {
             let is_answered = review::is_reviewed(&service.review, uuid, version)?;
             let stated = if is_answered { None } else { load_overrides(service, &record)?.stated_version };
-            current = Some([version, stated.unwrap_or(version)].map(|version| version.0));
+            current = Some((version.0, stated.map(|stated| stated.0)));
         }
     }
 
     // The same content keeps its number. But a withdrawn version is never released again, so content that an
     // operator has since allowed needs a new one.
     if let Some((version, assigned_digest)) = &last_assigned
-        && (Some(*version) > newest || current.is_some_and(|current| current.contains(version)))
+        && (Some(*version) > newest || current.is_some_and(|(own, stated)| *version == own || Some(*version) <= stated))
         && !service.suppressions.is_republication_allowed(uuid, ObjectVersion(*version))
         && *assigned_digest == digest
     {
