@@ -146,8 +146,9 @@ fn find_same_list(
     let list_values =
         |units: &Units| HashSet::<_>::from_iter(fingerprint::of_content(schema, units).map(|it| it.to_bytes()));
 
-    // A file that is shared unchanged has no values to compare.
-    let is_known_by_title = format.media_type() == FileKind::File.media_type() && !title.is_empty();
+    // A file that is shared unchanged has no values to compare, and all those without a title get the same.
+    let has_own_title = !title.is_empty() && title != FileKind::File.generic_title();
+    let is_known_by_title = format.media_type() == FileKind::File.media_type() && has_own_title;
     let terms = if is_known_by_title {
         Vec::from_iter(Phrase::of(&title).map(SearchTerm::Words))
     } else {

@@ -40,6 +40,15 @@ impl FileKind {
             Self::File => "application/vnd.cresset.file+json",
         }
     }
+
+    /// The title of a file whose publisher gave none.
+    pub const fn generic_title(self) -> &'static str {
+        match self {
+            Self::Sigma => "Sigma rules",
+            Self::Yara => "YARA rules",
+            Self::File => "File",
+        }
+    }
 }
 
 /// One wrapped file. It is written on one line, and several follow each other as JSON Lines.
@@ -155,12 +164,7 @@ pub fn accept_uninspected(native: &[u8]) -> Result<Vec<u8>, IntakeError> {
 pub(crate) fn withhold_title(native: &[u8]) -> Result<Vec<u8>, IntakeError> {
     let mut document: WrappedFile =
         serde_json::from_slice(native).map_err(|error| invalid_wrapper_error(&error.to_string()))?;
-    let title = match document.kind {
-        FileKind::Sigma => "Sigma rules",
-        FileKind::Yara => "YARA rules",
-        FileKind::File => "File",
-    };
-    document.file_name = document.title.replace(title.to_owned());
+    document.file_name = document.title.replace(document.kind.generic_title().to_owned());
     Ok(document.to_json_line())
 }
 
