@@ -93,9 +93,6 @@ class Cell:
         if audience == "withdrawal pages":
             # Until a copy is destroyed, these pages say what to remove from other tools.
             return self.restriction == "withdrawn" or self.may_reach("staff", use)
-        if audience == "partner" and self.restriction == "amber near":
-            # A partner gets what a constituent's account reads, but a limit tells the two apart.
-            return False
         audience = {"named hub": "named hub" if self.is_named else "other hub", "partner": NEIGHBOUR}.get(audience, audience)
         return audience in ALLOWED[self.restriction] and self.restriction not in UNFIT.get(use, ())
 

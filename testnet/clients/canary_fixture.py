@@ -54,6 +54,7 @@ class Fixture:
             self.attachment(restriction, "--kind", "sample", *options)
             self.rules(restriction, *options)
             self.case(restriction, *options)
+        self.hold()
         self.alert("exercise", "--label", "green", "--exercise")
         self.attachment("capture", "--kind", "capture", "--label", "green", "--to", "LU")
 
@@ -82,6 +83,11 @@ class Fixture:
         elements = {"attribute": value["uuid"], "object": group["uuid"], "report": report["uuid"]}
         self.subjects.append(Subject(cell, {"uuid": name, "event": name, "value": probe["value"], **elements}))
         return name
+
+    def hold(self) -> None:
+        """The inbox shows the titles of what waits, so it needs a control."""
+        document = event(names=["tlp:clear"], info=self.add("publish", "event on hold", "clear").word)
+        send(self.hub, "publish", self.write("event.json", json.dumps(document)), "--hold", "24h")
 
     def advisory(self, restriction: str, distribution: str) -> None:
         cell = self.add("publish", "advisory", restriction)
