@@ -7,7 +7,7 @@ use cresset_policy::Overrides;
 use cresset_policy::plan::approval::Approval;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::CtiObject;
-use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
+use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
 

@@ -185,7 +185,8 @@ impl Decision {
         let follows = self.planned.is_edition
             && earlier.version < entry.version
             && [earlier, entry].iter().all(|waiting| matches!(waiting.causes[..], [Cause::Hold(_)]))
-            && (&earlier.order, &earlier.hubs, earlier.tlp) == (&entry.order, &entry.hubs, entry.tlp);
+            && (&earlier.order, &earlier.hubs) == (&entry.order, &entry.hubs)
+            && (earlier.tlp, earlier.pap) == (entry.tlp, entry.pap);
         !follows
     }
 
@@ -258,6 +259,7 @@ pub(in crate::publish) fn build_entry(
         overrides: planned.overrides,
         publisher: submission.user,
         tlp: object.units.markings().map(|marking| marking.tlp).max(),
+        pap: Some(object.marking.pap),
         hubs: BTreeSet::from_iter(planned.plan.views.iter().flat_map(|view| &view.hubs).copied()),
         approval: planned.plan.audit.approval.clone(),
         outline: CatalogSummary::from_units(&object.units, schema).map(CatalogSummary::into_outline),
