@@ -124,7 +124,9 @@ async fn a_list_is_read_in_the_stated_code_page() {
     let alone = TestNode::start(|_| ()).await;
     let list = b"indicator;comment\na.example;Pagin\xe3\n";
     for (encoding, comment) in [("1250", "Pagină"), ("1252", "Paginã")] {
-        let published = publish(&alone.control, list.to_vec(), &format!("--label green --encoding {encoding}")).await;
+        let published =
+            publish(&alone.control, list.to_vec(), &format!("--label green --title {encoding} --encoding {encoding}"))
+                .await;
         let query = ObjectQuery { wait_s: None, version: None };
         let shown = alone.control.objects.wait_for_and_load_object(&published.uuid, query).await.unwrap();
         assert_eq!(shown.native["Event"]["Attribute"][0]["comment"], comment);
@@ -163,7 +165,7 @@ async fn overrides_are_recorded_and_weaken_no_label() {
     let corrected = publish(hub, event(10, "osint", 0), "--label amber --distribution all --to LU").await;
     assert_eq!((corrected.version, recorded(hub, &corrected).unwrap().stated_version), (12, Some(ObjectVersion(10))));
 
-    let amber = publish(hub, event(20, "tlp:amber", 3), "--label clear --distribution all --dry-run").await;
+    let amber = publish(hub, event(20, "tlp:amber", 3), "--label clear --distribution all --to all --dry-run").await;
     assert!(!is_released(&amber) && amber.overridden.is_none(), "{amber:?}");
     assert!(amber.warnings.iter().any(|warning| warning.contains("says TLP:AMBER")), "{amber:?}");
     let plain = publish(hub, event(30, "tlp:green", 3), "--label green").await;
@@ -209,7 +211,7 @@ async fn what_its_distribution_holds_waits_in_review() {
     hub.publishing.publish(Caller { uid: None }, event(10, "tlp:clear", 0), options("")).await.unwrap();
     assert!(hub.reviews.list_cases().unwrap().cases.is_empty(), "a connector's events are not the operator's own");
 
-    let why = publish(hub, event(10, "tlp:clear", 0), "").await.not_released.unwrap();
+    let why = publish(hub, event(20, "tlp:clear", 0), "").await.not_released.unwrap();
     assert_eq!(why.reason, "its MISP distribution is 0 (your organisation only)");
     assert_eq!(why.command.unwrap(), "cresset publish --distribution connected FILE");
     let case = hub.reviews.list_cases().unwrap().cases.remove(0);

@@ -203,11 +203,11 @@ async fn another_hub_blocks_exactly_the_last_edition_and_stores_few() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nearly_the_same_list_again_suggests_a_feed() {
+async fn nearly_the_same_list_waits_unless_it_is_a_feed() {
     let bench = Bench::start().await;
-    for (numbers, is_suggested) in [(0..40, false), (0..40, false), (2..42, true), (30..70, false)] {
+    for (numbers, waits) in [(0..40, false), (0..40, false), (2..42, true), (30..70, false)] {
         let object = bench.send(list(numbers), PublishQuery { feed: None, pap: None, ..query() }).await.unwrap();
-        assert_eq!(object.warnings.iter().any(|warning| warning.contains("--feed")), is_suggested);
+        assert_eq!(object.causes == ["same-list"], waits);
     }
 }
 

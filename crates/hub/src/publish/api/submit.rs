@@ -189,9 +189,8 @@ impl Publisher {
     ) -> Result<(Vec<u8>, PublishParameters), ServiceError> {
         self.run_blocking_with_service(move |service| {
             let format = service.find_format(parameters.media_type.as_deref());
-            let matchable = options.matchable || parameters.matchable;
             let unlabelled = service.find_standing_label(&parameters);
-            let options = IntakeOptions { matchable, unlabelled, ..options };
+            let options = IntakeOptions { unlabelled, ..options };
             let (native, amendments) = normalise::prepare_document(service, format, bytes, options, user)?;
 
             let derived_from = match &parameters.derived_from {

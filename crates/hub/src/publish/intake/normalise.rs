@@ -23,7 +23,7 @@ use super::numbering::{load_assigned_version, load_overrides};
 use super::related;
 use crate::catalog::VERSION_STEP;
 use crate::catalog::ownership::load_own_versions;
-use crate::order::{EventAmendment, EventAmendments, allows_private_matching};
+use crate::order::{EventAmendment, EventAmendments};
 use crate::publish::{PublishError, Publisher};
 use crate::review::{self, RememberedAnswers};
 use crate::tables::Table;
@@ -43,8 +43,6 @@ pub struct IntakeOptions {
     pub unlabelled: Option<Tlp>,
     /// The distribution level that replaces a narrower one.
     pub distribution: Option<u8>,
-    /// Whether to mark the objects for private matching.
-    pub matchable: bool,
     /// Which object a file without a UUID is.
     pub identity: Identity,
 }
@@ -56,7 +54,6 @@ impl IntakeOptions {
         Self {
             label: overrides().find_map(|overrides| overrides.label),
             distribution: overrides().find_map(|overrides| overrides.distribution).map(|(_, to)| to),
-            matchable: plan.objects.iter().all(|object| allows_private_matching(&object.table)),
             identity: match &plan.objects[..] {
                 [only] => Identity::Planned(only.table.object),
                 _ => Identity::Ask,
@@ -82,7 +79,7 @@ pub fn prepare_document(
     };
     let (mut document, mut amendments) = normalise_and_amend(service, format, bytes, options, user)?;
     if related::format_has_cross_document_dependencies(format) {
-        document = related::renumber_resubmitted_documents(service, document, &mut amendments, options.matchable)?;
+        document = related::renumber_resubmitted_documents(service, document, &mut amendments)?;
     }
     Ok((document, amendments))
 }

@@ -123,7 +123,6 @@ impl Publisher {
         let options = IntakeOptions {
             label: overrides.label,
             distribution: overrides.distribution.map(|(_, to)| to),
-            matchable: waiting.order.matchable,
             ..IntakeOptions::default()
         };
 

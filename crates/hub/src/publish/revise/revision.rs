@@ -169,7 +169,7 @@ fn normalise_and_validate_revision(
     let format = service.find_format(parameters.media_type.as_deref());
     let newest = load_own_versions(&service.catalog, uuid)?.pop();
     let overrides = newest.map(|copy| numbering::load_overrides(service, &copy)).transpose()?.unwrap_or_default();
-    let options = IntakeOptions { label: overrides.label, matchable: parameters.matchable, ..IntakeOptions::default() };
+    let options = IntakeOptions { label: overrides.label, ..IntakeOptions::default() };
 
     let (document, mut amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
     for amendment in amendments.values_mut() {

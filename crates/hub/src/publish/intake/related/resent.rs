@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 
+use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::{self, BundleIdentity, Graph};
 use cresset_policy::Engine;
@@ -31,7 +32,6 @@ pub(in crate::publish) fn renumber_resubmitted_documents(
     service: &Publisher,
     native: Vec<u8>,
     amendments: &mut EventAmendments,
-    is_matchable: bool,
 ) -> Result<Vec<u8>, PublishError> {
     let mut documents =
         Vec::from_iter(graph::documents(&native).map_err(PublishError::Parse)?.into_iter().map(Cow::Borrowed));
@@ -39,7 +39,7 @@ pub(in crate::publish) fn renumber_resubmitted_documents(
     let mut has_changed = false;
     for document in &mut documents {
         let Some((uuid, version)) = graph::uuid_and_version(document) else { continue };
-        let Some((new_version, renumbered)) = renumber_document(service, document, uuid, version, is_matchable)? else {
+        let Some((new_version, renumbered)) = renumber_document(service, document, uuid, version)? else {
             continue;
         };
         *document = Cow::Owned(renumbered);
@@ -76,7 +76,6 @@ fn renumber_document(
     document: &[u8],
     uuid: ObjectUuid,
     version: ObjectVersion,
-    is_matchable: bool,
 ) -> Result<Option<(ObjectVersion, Vec<u8>)>, PublishError> {
     // Only this hub's own STIX document, stored in this version or a later one, can need another number.
     let Some(record) = service.catalog.current_version(&uuid)?.live() else { return Ok(None) };
@@ -86,6 +85,9 @@ fn renumber_document(
     }
     let Some(stored) = open_stored_document(service, &record)? else { return Ok(None) };
     let engine = service.policy.current_engine();
+
+    // Private matching is a term of the publish, and the planner compares those.
+    let is_matchable = stored.units.markings().all(|marking| marking.purposes.contains(MATCHABLE_PURPOSE));
 
     // Mark it afresh under the stored number (`false`: without keeping the stored restrictions). If the markings
     // come out the same, it is a repeat of that version.
