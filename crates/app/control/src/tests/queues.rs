@@ -442,7 +442,7 @@ async fn it_takes_two_people_to_lift_four_eyes() {
     for _ in 0..2 {
         assert!(adopt_by(ALICE, more).await.second_word_until.is_some(), "twice the same person is one person");
     }
-    assert!(hub.publishing.publish(ALICE, green(1), PublishQuery::default()).await.is_err(), "nothing changed yet");
+    assert_eq!(publish(hub, green(1)).await.objects[0].causes, ["second-person:four-eyes"], "nothing changed yet");
     assert!(adopt_by(BOB, four_eyes).await.second_word_until.is_none());
     // Approvals of different changes do not add up.
     assert!(adopt_by(ALICE, more).await.second_word_until.is_some());
@@ -451,8 +451,8 @@ async fn it_takes_two_people_to_lift_four_eyes() {
     assert!(back_by(ALICE).await.second_word_until.is_none(), "what was before has the rule too");
     assert!(adopt_by(ALICE, more).await.second_word_until.is_some());
     assert!(adopt_by(BOB, more).await.second_word_until.is_none());
-    hub.publishing.publish(ALICE, green(1), PublishQuery::default()).await.unwrap();
-    assert_eq!(released(hub), [1]);
+    let object = publish(hub, green(1)).await.objects.remove(0);
+    assert_eq!((reached(&object), object.causes.len()), (vec!["LU"], 0));
 }
 
 /// Queues a received object for review, as admission does. It is from Luxembourg if `n` is 2, otherwise from Estonia.

@@ -95,7 +95,7 @@ async fn a_hub_that_cannot_be_told_is_named_and_told_later() {
     hub.action_log
         .apply_emergency_request(ALICE, EmergencyStopRequest::Block { hub: "EE".into(), reason: "odd requests".into() })
         .unwrap();
-    assert_eq!(earlier(&publish(hub, event(200, "tlp:red", 3), "").await), [(100, "EE".into(), false)]);
+    assert_eq!(earlier(&publish(hub, event(200, "tlp:red", 3), "--to all").await), [(100, "EE".into(), false)]);
     assert_eq!((served(hub).await.0, releases(hub).len()), (200, 2));
     let status = hub.status.collect_status().await.unwrap();
     assert_eq!(status.missed[0].objects, [EVENT]);
@@ -105,7 +105,7 @@ async fn a_hub_that_cannot_be_told_is_named_and_told_later() {
     assert!(
         hub.action_log.apply_emergency_request(ALICE, unblock).unwrap().missed[0].to_string().contains("now sends")
     );
-    assert_eq!(earlier(&publish(hub, event(200, "tlp:red", 3), "").await), [(100, "EE".into(), true)]);
+    assert_eq!(earlier(&publish(hub, event(200, "tlp:red", 3), "--to all").await), [(100, "EE".into(), true)]);
     assert_eq!(releases(hub)[2..], [(199, Tlp::Amber, 1, 1)]);
 }
 

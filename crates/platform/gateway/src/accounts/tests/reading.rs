@@ -61,6 +61,11 @@ fn addresses(reader: &Reader<'_>) -> Vec<&'static str> {
 
 async fn hub_with_constituents() -> TestGateway {
     let hub = TestGateway::start().await;
+    add_constituents(&hub);
+    hub
+}
+
+fn add_constituents(hub: &TestGateway) {
     for organisation in ["Grid", "Bank", "Town", "Provider"] {
         hub.account_of(organisation, AccountKind::Constituent, &[TestPermission::NeedToKnow]);
     }
@@ -69,7 +74,6 @@ async fn hub_with_constituents() -> TestGateway {
     hub.set_assets("Curious", &["198.51.100.0/24"]);
     hub.set_assets("Bank", &["203.0.113.0/24"]);
     hub.set_assets("Town", &["Fortinet FortiOS"]);
-    hub
 }
 
 fn batch(notify: Option<&str>) -> String {
@@ -117,9 +121,12 @@ async fn each_constituent_sees_its_own_victims_and_a_change_holds_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_hubs_notification_is_narrowed_too() {
-    let hub = hub_with_constituents().await;
+    let hub = TestGateway::start().await;
     let request = Arc::new(());
     hub.publish(INTELMQ_MEDIA_TYPE, batch(Some("LU"))).await;
+
+    // Both hubs share the accounts, and the sender would keep its own constituents' addresses at home.
+    add_constituents(&hub);
     let notified = hub.peer("LU").await;
     let seen = |organisation: &str| {
         let principal = account(&hub, organisation).principal();
