@@ -78,8 +78,8 @@ pub enum Warning {
         /// Its id, control characters escaped.
         id: String,
     },
-    /// A marking definition of an unsupported kind, or with a label that cannot be read.
-    #[error("marking definition `{id}` is not understood: what refers to it is held for review as TLP:RED")]
+    /// A marking definition of an unsupported kind.
+    #[error("marking definition `{id}` is of an unknown kind: what refers to it is held for review as TLP:RED")]
     UnknownDefinition {
         /// Its id, control characters escaped.
         id: String,

@@ -144,14 +144,9 @@ fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>
     let is_understood = are_extensions_understood.unwrap_or(is_content_understood || meaning.is_some());
     if !is_understood {
         labels.merge_handling(&StatedHandling::held_for_review());
+        labels.warn(Warning::UnknownDefinition { id: escape_for_display(id) });
     }
-
-    // The hub keeps a reviewer's answer only for the definitions that a warning names.
-    let stated = labels.finish();
-    if !is_understood || is_hold_resolvable_by_review(&stated) {
-        warnings.push(Warning::UnknownDefinition { id: escape_for_display(id) });
-    }
-    stated
+    labels.finish()
 }
 
 /// Reads a definition's name, which can be a label itself, or a phrase such as "do not share".

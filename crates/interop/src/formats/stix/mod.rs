@@ -44,7 +44,7 @@ use object_markings::ObjectMarkings;
 pub use pattern::PatternLimit;
 pub(crate) use rebuild::{DefaultTlpMode, rebuild_and_visit_valid_objects};
 pub use stated_pap::markings_may_state_pap_amber;
-pub use stored::{StoredDependencies, StoredObject, answers_in};
+pub use stored::{StoredDependencies, StoredObject, answers_in, contains_object};
 pub(crate) use validate::is_observable;
 pub use validate::{InvalidStixObject, validate};
 

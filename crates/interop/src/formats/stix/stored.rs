@@ -39,6 +39,14 @@ pub fn answers_in(native: &[u8]) -> BTreeMap<String, Tlp> {
         .collect()
 }
 
+/// Whether normalised documents contain an object with this id.
+pub fn contains_object(native: &[u8], id: &str) -> bool {
+    let mut values = json::parse_sequence(native).into_iter().flatten().flatten();
+    values.any(|value| {
+        StixDocument::from_json(&value).is_ok_and(|document| document.objects().any(|object| object.has_text("id", id)))
+    })
+}
+
 /// Stored objects, and those that the intake took out of the document because they are invalid.
 pub(super) struct OutsideObjects<'a> {
     pub(super) objects: Vec<OutsideObject<'a>>,

@@ -14,22 +14,20 @@ use crate::publish::intake::related::rows;
 pub struct MarkingAnswers(Vec<(ObjectUuid, Tlp)>);
 
 impl MarkingAnswers {
-    /// Extracts the answers from a corrected document. Only definitions named in the original's `warnings` are included, so that a
-    /// correction cannot override a stored definition.
+    /// Extracts the answers from a corrected document. Only its own definitions and those that the original's `warnings` call missing
+    /// are included, so that a correction cannot override a stored definition.
     pub fn from_correction(corrected: &[u8], warnings: &[Warning]) -> Self {
-        let questioned_ids = warnings.iter().filter_map(|warning| match warning {
-            Warning::MissingDefinition { id } | Warning::UnknownDefinition { id } => Some(id),
-            _ => None,
-        });
-        let questioned_ids = Vec::from_iter(questioned_ids);
-        if questioned_ids.is_empty() {
-            return Self::default();
+        let mut answers = Vec::new();
+        for (id, tlp) in stix::answers_in(corrected) {
+            let is_missing = warnings.contains(&Warning::MissingDefinition { id: id.clone() });
+            if (is_missing || stix::contains_object(corrected, &id))
+                && let Some((_, uuid)) = id.rsplit_once("--")
+                && let Ok(definition) = ObjectUuid::parse_hyphenated(uuid)
+            {
+                answers.push((definition, tlp));
+            }
         }
-
-        let answers = stix::answers_in(corrected);
-        let answer =
-            |id: &String| Some((ObjectUuid::parse_hyphenated(id.rsplit_once("--")?.1).ok()?, *answers.get(id)?));
-        Self(questioned_ids.into_iter().filter_map(answer).collect())
+        Self(answers)
     }
 
     /// Stores the answers, which apply from now on.
