@@ -49,6 +49,12 @@ fn event(number: u8, tlp: &str, attributes: &[&str]) -> String {
     .to_string()
 }
 
+/// Each form has a random one.
+fn remove_one_use_tokens(page: &str) -> String {
+    let mut parts = page.split(r#"name="once" value=""#);
+    parts.next().into_iter().chain(parts.map(|part| part.split_once('"').unwrap().1)).collect()
+}
+
 impl Bench {
     async fn publish(&self, event: String, hold_s: u64) {
         let query = PublishQuery { to: Some("LU".into()), hold_s: Some(hold_s), ..PublishQuery::default() };
@@ -108,6 +114,8 @@ async fn hidden_objects_change_no_page() {
     let cleared = bench.person(&[Publishes, Cleared]).await;
     bench.publish(event(1, "green", &["", "red"]), 0).await;
     let contribution = bench.contribute(5, "red");
+    // This one is kept, and so found. Its review has a TLP:RED part.
+    bench.publish(event(6, "", &["", "red"]).replace(r#""distribution":"3""#, r#""distribution":"0""#), 0).await;
     let pages = async || {
         let mut pages =
             vec![operator.post("/search", &[("values", "*.example.org\nhost2-0.example.org"), ("red", "yes")]).await];
@@ -116,15 +124,15 @@ async fn hidden_objects_change_no_page() {
         for path in ["/search", "/release", "/inbox", "/withdrawals", &objects[0], &objects[1], &withdrawal] {
             pages.push(operator.get(path).await);
         }
-        pages.into_iter().map(|page| (page.status, page.text())).collect::<Vec<_>>()
+        pages.into_iter().map(|page| (page.status, remove_one_use_tokens(&page.text()))).collect::<Vec<_>>()
     };
     let before = pages().await;
     assert!(before[5].1.contains("host1-0[.]example[.]org") && !before[5].1.contains("host1-1"));
+    assert!(before[3].1.contains("Nothing is waiting"));
 
     for (number, hold_s) in [(2, 0), (3, 0), (4, 600)] {
         bench.publish(event(number, "red", &[""]), hold_s).await;
     }
-    bench.publish(event(6, "", &["", "red"]).replace(r#""distribution":"3""#, r#""distribution":"0""#), 0).await;
     let order = [("object", &*uuid(3)), ("class", "error"), ("reason", "wrong host")];
     assert_eq!(cleared.post("/withdrawals", &order).await.status, StatusCode::SEE_OTHER);
     let plan = cleared.submit("/release", &[("text", &event(7, "red", &[""]))]).await;

@@ -42,6 +42,5 @@ async fn the_author_of_a_list_with_a_red_row_sees_its_plan_at_once() {
     let plan = author.submit("/release", &[("text", list)]).await;
     let page = author.get(&plan).await.text();
     assert!(page.contains("secret[.]bad") && page.contains("Rules applied") && !page.contains("--to"), "{page}");
-    let page = colleague.get(&plan).await.text();
-    assert!(page.contains("For your eyes only") && !page.contains("secret[.]bad"));
+    assert_eq!(colleague.get(&plan).await.status, StatusCode::NOT_FOUND);
 }
