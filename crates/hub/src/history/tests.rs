@@ -201,7 +201,11 @@ async fn a_queued_red_version_is_noticed() {
     let origin = &group.origin.services;
     assert!(!crate::lifecycle::rebuild::may_have_queued_version(&origin.history.lifecycle).unwrap());
     block_in_place(|| origin.log.writer.pause());
-    let query = serde_json::from_value(json!({ "to": "EE", "lane": "urgent" })).unwrap();
-    origin.publisher.publish(Some(1_001), event(1, 20, "tlp:red", "tlp:red"), query).await.unwrap();
+
+    // A publish would wait in the inbox, unless the writer was paused just after it was decided.
+    let mut parameters = crate::order::PublishParameters { urgent: true, ..Default::default() };
+    parameters.addressing.to.insert(origin.publisher.membership().snapshot().roster.find("EE").unwrap().id);
+    let plans = crate::publish::parse_and_plan(&origin.publisher, &event(1, 20, "tlp:red", "tlp:red"), &parameters);
+    block_in_place(|| crate::publish::execute_plans(&origin.publisher, plans.unwrap(), &parameters));
     assert!(crate::lifecycle::rebuild::may_have_queued_version(&origin.history.lifecycle).unwrap());
 }

@@ -143,7 +143,7 @@ async fn a_notice_outlasts_the_emergency_stop_and_a_restart() {
     let (hub, ee) = hubs().await;
     publish(&hub.services, 1, 100, "tlp:amber", Some("EE")).await;
     order(&hub.services, |restrictions, decision| restrictions.releases = Some(decision));
-    publish(&hub.services, 1, 200, "tlp:amber", None).await;
+    publish(&hub.services, 1, 200, "tlp:amber", Some("all")).await;
 
     let hub = hub.restart().await;
     let at = &hub.services;

@@ -13,21 +13,37 @@ use crate::config::HubConfig;
 use crate::error::ServiceError;
 use crate::log::records::LeafMaker;
 use crate::log::two_person::OperatorApproval;
-use crate::publish::Publisher;
+use crate::order::PublishParameters;
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishResponse;
+use crate::publish::{Publisher, execute_plans, parse_and_plan};
 use crate::startup::fixture::TestHub;
 
 const ALICE: Option<u32> = Some(1_001);
 const NOT_TO_LU: &str = r#"@id("not-to-lu") @words("not to Luxembourg")
     forbid (principal, action == Action::"release", resource) when { principal.country == "LU" };"#;
 
-async fn publish(hub: &Arc<Publisher>, number: u8) -> Result<PublishResponse, ServiceError> {
-    let event = format!(
+fn event(number: u8) -> String {
+    format!(
         r#"{{"Event":{{"uuid":"5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d{number:02x}","info":"Beacon","timestamp":"1",
         "Orgc":{{"name":"CSIRT Utopia"}},"Tag":[{{"name":"tlp:green"}}]}}}}"#
-    );
-    hub.publish(ALICE, event.into_bytes(), PublishQuery::default()).await
+    )
+}
+
+async fn publish(hub: &Arc<Publisher>, number: u8) -> Result<PublishResponse, ServiceError> {
+    hub.publish(ALICE, event(number).into_bytes(), PublishQuery::default()).await
+}
+
+/// Puts a release into the queue of a paused writer, where no publish would go, and returns its countries.
+fn queue(hub: &Publisher, number: u8) -> Vec<String> {
+    let parameters = PublishParameters::default();
+    let plans = parse_and_plan(hub, event(number).as_bytes(), &parameters).unwrap();
+    let receiving = plans[0].plan.hubs.iter().filter(|hub| hub.view.is_some());
+    let mut countries = Vec::from_iter(receiving.map(|hub| hub.country.to_string()));
+    countries.sort();
+
+    cresset_tasks::block_in_place(|| execute_plans(hub, plans, &parameters));
+    countries
 }
 
 async fn reached(hub: &Arc<Publisher>, number: u8) -> Vec<String> {
@@ -96,7 +112,7 @@ async fn what_an_old_disk_decided_is_decided_anew_when_the_log_is_back() {
     let alone = TestHub::start(|_| ()).await;
     let policy = &alone.services.policy;
     policy.log.writer.pause();
-    assert_eq!(reached(&alone.services.publisher, 1).await, ["EE", "LU"]);
+    assert_eq!(queue(&alone.services.publisher, 1), ["EE", "LU"]);
 
     let adopted = PolicyBundle::overlay("law", 1, Layer::National, NOT_TO_LU);
     policy.store.policies.put_policy(&adopted.digest(), &adopted.to_bytes()).unwrap();
@@ -110,7 +126,7 @@ async fn what_an_old_disk_decided_is_decided_anew_when_the_log_is_back() {
     reapply_policy_after_recovery(policy).unwrap();
     assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "the decision of the old disk stands");
     assert_eq!(policy.current_engine().bundles(), engine.bundles());
-    assert_eq!(reached(&alone.services.publisher, 2).await, ["EE"]);
+    assert_eq!(queue(&alone.services.publisher, 2), ["EE"]);
     reapply_policy_after_recovery(policy).unwrap();
     assert_eq!(policy.store.closed_publishes().unwrap().len(), 1, "a decision under the policy of the log falls");
 }

@@ -172,9 +172,9 @@ fn only_to_closes_each_exit_that_it_does_not_name() {
             input.situation.object.origin = Some(foreign);
             assert!(engine.decide(&input).is_permit(), "other hubs' objects are not limited");
         }
-        let block = DecisionInput::export(class(Tlp::Clear), own.clone(), ExportSurface::BlockList, context());
+        let export = DecisionInput::export(class(Tlp::Clear), own.clone(), ExportSurface::Csv, context());
         let read = DecisionInput::serve(class(Tlp::Clear), Client::new(ClientKind::Person), context());
-        assert!(engine.decide(&block).is_permit() && engine.decide(&read).is_permit());
+        assert!(engine.decide(&export).is_permit() && engine.decide(&read).is_permit());
     }
 }
 
