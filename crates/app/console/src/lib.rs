@@ -21,6 +21,7 @@ mod fixture;
 #[cfg(test)]
 mod form_tests;
 
+mod handover;
 mod inbox;
 mod navigation;
 mod objects;

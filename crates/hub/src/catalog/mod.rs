@@ -39,9 +39,8 @@ use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSe
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::proven::VerifiedViewCache;
-use cresset_protocol::object::sector::Sectors;
 use cresset_provenance::catalog::Term as Hashed;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -195,13 +194,6 @@ impl Catalog {
         let sectors = self.load_released_sectors(record)?;
         let schema = self.formats.schema(&record.format);
         Ok(view.and_then(|view| CatalogSummary::from_units_about(view.units(), schema, sectors)))
-    }
-
-    /// The sectors in the release record of one of our own versions. They include those of assets and inputs.
-    fn load_released_sectors(&self, record: &ObjectRecord) -> Result<Sectors, StoreError> {
-        let table =
-            if record.standing == ObjectStatus::Own { ownership::load_release_table(self, record)? } else { None };
-        Ok(table.map(|table| table.victim_sectors()).unwrap_or_default())
     }
 
     /// The live version of each candidate for a query, in UUID order. The caller must confirm the terms against the content.

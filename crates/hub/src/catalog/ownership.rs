@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid};
+use cresset_protocol::object::sector::Sectors;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{Store, StoreError};
 
@@ -141,6 +142,12 @@ pub(crate) fn are_unshared_copies(catalog: &Catalog, copies: &[ObjectRecord]) ->
 }
 
 impl Catalog {
+    /// The sectors in the release record of one of our own versions. They include those of assets and inputs.
+    pub(super) fn load_released_sectors(&self, record: &ObjectRecord) -> Result<Sectors, StoreError> {
+        let table = if record.standing == ObjectStatus::Own { load_release_table(self, record)? } else { None };
+        Ok(table.map(|table| table.victim_sectors()).unwrap_or_default())
+    }
+
     /// Drops the local copies that no hub got, because another hub's object with their UUID is about to be admitted.
     pub fn yield_unshared_copies(&self, uuid: &ObjectUuid) -> Result<(), StoreError> {
         let copies = load_accepted_versions(&self.store, uuid)?;

@@ -8,9 +8,8 @@ use cresset_protocol::ids::{Country, GroupId, HubId, UnixSeconds};
 use cresset_protocol::limits::{MARKING_LIST_MAX, MARKING_TEXT_BYTES_MAX};
 use cresset_protocol::object::coarser::CoarserForm;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::sector::Sector;
 use minicbor::{Decode, Encode};
-
-use super::Sector;
 
 /// A marking and the detectors' findings, as rules see them. Equal classes have equal encodings and get equal decisions.
 ///

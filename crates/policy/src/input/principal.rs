@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::ids::{Country, GroupId, HubId};
 use cresset_protocol::membership::roster::{HubStatus, PqCustody};
+use cresset_protocol::object::sector::Sector;
 use minicbor::{Decode, Encode};
-
-use super::Sector;
 
 /// The party that a decision concerns.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]

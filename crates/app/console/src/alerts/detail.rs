@@ -20,7 +20,7 @@ use cresset_ui::{
 
 use super::forms::{Alerts, to_page_error};
 use super::present::{self, AttachmentsExtension};
-use crate::inbox::{HandoverCard, Queue, leave_typed_note};
+use crate::handover::{HandoverCard, Queue, leave_typed_note};
 use crate::navigation;
 
 const ATTACHED_MAX: usize = 10;
