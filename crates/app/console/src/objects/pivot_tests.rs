@@ -57,8 +57,13 @@ async fn a_value_has_a_page_that_hidden_objects_do_not_change_and_takes_a_sighti
     let related = operator.get(&object).await.text();
     assert!(related.contains("Second wave") && related.contains("shares 1 value"), "{related}");
     publish(&hub, 3, "Secret wave", "tlp:red").await;
-    // Skip the page header, which contains the time of the request.
-    let content = |page: &str| page.split_once("<h1>").unwrap().1.to_owned();
+    // Skip the page header, which contains the time of the request, and the forms' random tokens.
+    let content = |page: &str| {
+        let parts = page.split_once("<h1>").unwrap().1.split(r#"name="once" value=""#);
+        String::from_iter(
+            parts.enumerate().map(|(at, part)| if at == 0 { part } else { part.split_once('"').unwrap().1 }),
+        )
+    };
     assert_eq!(content(&operator.get(&path).await.text()), content(&page));
     assert_eq!(content(&operator.get(&object).await.text()), content(&related));
 
