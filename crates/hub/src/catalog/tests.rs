@@ -259,7 +259,7 @@ async fn neither_the_data_directory_nor_a_backup_holds_a_title_or_a_value() {
             crate::review::load_cases(&hub.services.review).unwrap().len(),
             find(&hub, SearchTerm::Tag("canary-tag".into()))[0]
         ),
-        (1, 1)
+        (2, 1)
     );
     assert!(!holds_canary(store.path().parent().unwrap()));
     let backups = tempfile::tempdir().unwrap();

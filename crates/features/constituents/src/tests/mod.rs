@@ -258,11 +258,13 @@ async fn feeds_from_extracts_equal_feeds_from_objects_under_each_policy() {
     let (mut hub, concerns) = start().await;
     let extractors = cresset_gateway::HubFeature::extractors(&*concerns);
     drop(concerns);
+
+    // Published first, because indicators inside registered assets would wait for a role.
+    hub.publish_mixed_markings().await;
     let keys = [
         constituent(&hub, "Grid", &[TestPermission::NeedToKnow], &["198.51.100.0/24"]),
         constituent(&hub, "Town", &[], &["198.51.100.0/24", "203.0.113.0/24"]),
     ];
-    hub.publish_mixed_markings().await;
     let from_objects = feeds_under_each_policy(&hub, &keys).await;
     assert!(from_objects.iter().all(|feed| feed.contains("198.51.100.101") && !feed.contains("198.51.100.104")));
     cresset_tasks::block_in_place(|| hub.context.access.store_missing_extracts(&extractors)).unwrap();

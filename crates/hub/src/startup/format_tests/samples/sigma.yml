@@ -7,7 +7,7 @@ detection:
         query: first.example
     condition: selection
 ---
-title: Second stage
+title: Second stage NNNNNNNNNNNN
 logsource:
     category: dns
 detection:

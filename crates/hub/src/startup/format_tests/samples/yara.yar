@@ -9,7 +9,7 @@ rule first_NNNNNNNNNNNN {
         $a
 }
 
-rule second {
+rule second_NNNNNNNNNNNN {
     condition:
         pe.is_pe
 }
