@@ -32,8 +32,8 @@ pub(crate) fn run_file_publishing_scenario(directory: &Path) -> Result<()> {
     let founded = founding::found_consortium(&story, &programs, &topology, None)?;
     let mut network = Network::start_connected(&programs, &topology)?;
 
-    story.run_step("A feed folder goes out whole or not at all", || {
-        test_folder_publishes_atomically(&mut network, directory)
+    story.run_step("A bad file does not stop a feed folder", || {
+        test_folder_survives_bad_file(&mut network, directory)
     })?;
     story.run_step("The suggested command releases an unlabelled event", || {
         test_suggested_label_releases_event(&mut network, directory)
@@ -64,7 +64,7 @@ fn test_audit_shows_overrides(
     Ok(())
 }
 
-fn test_folder_publishes_atomically(network: &mut Network<'_>, directory: &Path) -> Result<()> {
+fn test_folder_survives_bad_file(network: &mut Network<'_>, directory: &Path) -> Result<()> {
     let folder = directory.join("feed");
     let [first, second] = write_feed_folder(&folder)?;
 
@@ -74,7 +74,7 @@ fn test_folder_publishes_atomically(network: &mut Network<'_>, directory: &Path)
         fs::write(folder.join("c.json"), text)?;
         let output = publish_expecting_exit_code(network.hub(PUBLISHER), &folder, "", FAILURE)?;
         ensure!(output.contains("c.json") && output.contains(cause), "unexpected output: {output}");
-        ensure!(network.hub(PUBLISHER).fetch_object(&first)?.is_none(), "a part of the folder was published");
+        ensure!(network.hub(PUBLISHER).fetch_object(&first)?.is_some(), "the bad file stopped the others");
     }
 
     fs::remove_file(folder.join("c.json"))?;
