@@ -133,8 +133,10 @@ impl Document {
             cresset_tasks::block_in_place(|| publisher.release_now(planned, &order)).map_err(|error| error.message)?;
             return Ok(vec![uuid]);
         }
-        let query =
-            PublishQuery { media_type, label: Some("green".to_owned()), lane: Lane::Urgent, ..PublishQuery::default() };
+
+        // The samples of a format resemble each other, and would otherwise wait as versions of one list.
+        let label = Some("green".to_owned());
+        let query = PublishQuery { media_type, label, new: true, lane: Lane::Urgent, ..PublishQuery::default() };
         let answer = publisher.publish(Some(1_001), imported.document, query).await.map_err(|error| error.message)?;
         Ok(answer.objects.iter().map(|object| ObjectUuid::parse_hyphenated(&object.uuid).unwrap()).collect())
     }
