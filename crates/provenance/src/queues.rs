@@ -14,7 +14,7 @@ use cresset_protocol::ids::{HubId, LeafIndex, LogId, UnixSeconds};
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
-use crate::db::{Batch, Db, Row, StoredBytes, decode_row_with_key_number, reserve_number};
+use crate::db::{Batch, Db, Row, StoredBytes, decode_row_with_key_number, reserve_number, reserve_numbers};
 use crate::erasure::{DataKeyId, EncryptionContext};
 use crate::error::{Result, StoreError};
 use crate::keys::Keys;
@@ -197,6 +197,15 @@ impl Queues {
         }
         batch.commit()?;
         Ok(numbers)
+    }
+
+    /// Makes the numbers of a queue's next entries greater than `last`.
+    pub fn skip_numbers_up_to(&self, queue: Queue, last: QueueNumber) -> Result<()> {
+        let _commit = self.db.lock_commit();
+        let mut batch = self.db.new_batch();
+        let next = reserve_number(&mut batch, queue.family().name())?;
+        reserve_numbers(&mut batch, queue.family().name(), last.0.saturating_sub(next))?;
+        batch.commit()
     }
 
     /// Adds an entry without a document.

@@ -56,14 +56,21 @@ pub(crate) fn stop_restored_holds(store: &Store) -> Result<(), StoreError> {
 
 pub(super) fn move_to_waiting_room(publisher: &Publisher) -> Result<Vec<u8>, StoreError> {
     let store = publisher.store();
-    for (number, held) in list_holds(store)? {
+    let holds = list_holds(store)?;
+
+    // A hold keeps its number, so no new publish may get it.
+    if let Some((last, _)) = holds.last() {
+        store.queues.skip_numbers_up_to(Queue::Review, *last)?;
+    }
+
+    for (number, held) in holds {
         let packed = match store.queues.document(Queue::Hold, number) {
             // Its key was destroyed when it was released or cancelled.
             Err(error) if error.is_of_one_payload() => None,
             packed => packed?,
         };
 
-        match packed.as_ref().and_then(|packed| convert_hold(publisher, &held, packed)) {
+        match packed.as_ref().and_then(|packed| convert_hold(publisher, number, &held, packed)) {
             Some(entries) => drop(publisher.review().add_waiting(&entries)?),
             None => tracing::error!(number = number.0, "a publish on hold cannot be read; publish it again"),
         }
@@ -75,7 +82,12 @@ pub(super) fn move_to_waiting_room(publisher: &Publisher) -> Result<Vec<u8>, Sto
 }
 
 /// One entry for each object of a hold, with its text.
-fn convert_hold<'d>(publisher: &Publisher, held: &HeldPublish, packed: &'d [u8]) -> Option<Vec<(Waiting, &'d [u8])>> {
+fn convert_hold<'d>(
+    publisher: &Publisher,
+    number: QueueNumber,
+    held: &HeldPublish,
+    packed: &'d [u8],
+) -> Option<Vec<(Waiting, &'d [u8])>> {
     let (length, rest) = packed.split_first_chunk::<8>()?;
     let (plan, native) = rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)?;
     let plan = PlanFile::from_bytes(plan).ok()?;
@@ -103,6 +115,7 @@ fn convert_hold<'d>(publisher: &Publisher, held: &HeldPublish, packed: &'d [u8])
             hubs: held.hubs.clone(),
             approval: first_person.map(|user| saved.approval(plan.roster, user, &held.approvers)),
             position,
+            hold_number: Some(number.0),
             destroy_by: find_destruction_deadline(&saved.table),
             ..Waiting::new((saved.table.object, saved.table.version), order, held.since)
         };

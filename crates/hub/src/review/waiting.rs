@@ -76,6 +76,9 @@ pub struct Waiting {
     /// It has no document, and stands for the stored version.
     #[cbor(n(17), skip_if = "Not::not")]
     pub is_stored: bool,
+    /// Its number in the queue of holds of an earlier release.
+    #[n(18)]
+    pub(crate) hold_number: Option<u64>,
     /// What it has inherited, and what its successor inherits.
     #[n(20)]
     pub(crate) terms: Option<Box<Terms>>,
@@ -216,6 +219,7 @@ impl Waiting {
             destroy_by: None,
             floor: None,
             is_stored: false,
+            hold_number: None,
             terms: None,
             outline: None,
         }
@@ -268,8 +272,8 @@ impl Waiting {
     }
 
     /// The id that `publish undo` takes, given its own number. All objects of a publish have the same.
-    pub const fn publish_id(&self, number: QueueNumber) -> u64 {
-        number.0.saturating_sub(self.position)
+    pub fn publish_id(&self, number: QueueNumber) -> u64 {
+        self.hold_number.unwrap_or(number.0.saturating_sub(self.position))
     }
 
     /// The options with what they have changed in the document.

@@ -237,7 +237,7 @@ fn decide_again(
     for (number, waiting) in service.review.load_waiting(numbers.iter().copied())? {
         let format = service.find_format(waiting.order.media_type.as_deref());
         let is_related = related::format_has_cross_document_dependencies(format);
-        let key = if is_related { waiting.publish_id(number) } else { number.0 };
+        let key = if is_related { number.0.saturating_sub(waiting.position) } else { number.0 };
         documents.entry(key).or_default().push((number, waiting));
     }
 
@@ -353,6 +353,7 @@ fn decide_document(
         decision.entry.take_if(|entry| waiting.is_stored && entry.causes.is_empty());
         if let Some(entry) = &mut decision.entry {
             entry.position = waiting.position;
+            entry.hold_number = waiting.hold_number;
             entry.floor.clone_from(&waiting.floor);
             entry.is_stored = waiting.is_stored;
             if waiting.is_stored {
