@@ -233,7 +233,7 @@ async fn render_draft(
     alert: String,
     submitted: Option<FormFields>,
 ) -> PageResult {
-    let author = forms::identify_author(&viewer);
+    let author = forms::identify_author(viewer);
     let id = parse_object_id(&alert)?;
     let draft = alerts.prepare_early_warning(&author, id, EarlyWarningForm::default()).await.map_err(to_page_error)?;
     let prepared = || {

@@ -85,6 +85,7 @@ impl PolicyExplainer {
     }
 }
 
+#[expect(clippy::large_enum_variant, reason = "a request has one")]
 enum ExplainTarget {
     Published(ObjectUuid),
     /// A document as it would be published.

@@ -50,6 +50,7 @@ pub struct OpenedItem {
 }
 
 /// An item before any reader's policy is applied.
+#[expect(clippy::large_enum_variant, reason = "most entries are the large ones")]
 pub(super) enum Entry {
     Case(QueueNumber, ReviewQueueCase),
     Contribution(ContributionSummary),

@@ -47,7 +47,8 @@ fn list_causes(hub: &ControlServices) -> Vec<String> {
 fn approve(hub: &ControlServices) -> Vec<String> {
     let publisher = &hub.policies.publisher;
     let (number, _) = publisher.review().list_waiting().unwrap().remove(0);
-    let object = tokio::task::block_in_place(|| publisher.approve_waiting(1_001, &[number])).unwrap().objects.remove(0);
+    let object =
+        cresset_tasks::block_in_place(|| publisher.approve_waiting(1_001, &[number])).unwrap().objects.remove(0);
     assert_eq!(object.outcome, Outcome::Shared, "{object:?}");
     object.hubs.into_iter().filter(|hub| !hub.released.is_empty()).map(|hub| hub.country).collect()
 }

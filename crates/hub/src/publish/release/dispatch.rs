@@ -75,6 +75,7 @@ const SIGNING_POLL: Duration = Duration::from_millis(20);
 const NAMED_IDS_MAX: usize = 20;
 
 /// Specifies how a document is published.
+#[expect(clippy::large_enum_variant, reason = "a request has one")]
 pub enum PublishMode {
     /// Make a new plan with these recipients and options.
     Order(PublishParameters),
