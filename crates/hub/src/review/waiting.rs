@@ -77,7 +77,7 @@ pub struct Waiting {
     #[cbor(n(17), skip_if = "Not::not")]
     pub is_stored: bool,
     /// Its number in the queue of holds of an earlier release.
-    #[n(18)]
+    #[n(21)]
     pub(crate) hold_number: Option<u64>,
     /// What it has inherited, and what its successor inherits.
     #[n(20)]
