@@ -30,3 +30,28 @@ async fn unread_text_waits_for_review_if_nobody_is_asked() {
     assert!(answer.objects[0].warnings.iter().any(|warning| warning.contains("waits for review")));
     assert!(serde_json::from_str::<PublishQuery>(r#"{"asks_about_text":true}"#).is_err());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_that_resembles_a_stored_one_is_released_only_as_its_next_version_or_as_new() {
+    let bench = Bench::start().await;
+    let operator = bench.person(&[Publishes]).await;
+    let plan = async |last: &str| {
+        bench.hub.pass(5);
+        let list = format!("TLP:GREEN\na.bad.example\nb.bad.example\nc.bad.example\n{last}.bad.example\n");
+        operator.submit("/release", &[("text", &list), ("title", "Wave")]).await
+    };
+    let release = async |plan: &str| {
+        let address = operator.submit(plan, &[("action", "release")]).await;
+        address.split('?').next().unwrap().to_owned()
+    };
+    let first = release(&plan("d").await).await;
+    assert!(first.starts_with("/objects/"), "{first}");
+
+    for (last, answer, is_same_object) in [("e", "replaces", true), ("f", "new", false)] {
+        let asked = plan(last).await;
+        assert!(operator.post(&asked, &[("action", "release")]).await.text().contains("whether it replaces the list"));
+        let answered = operator.submit(&asked, &[("action", answer)]).await;
+        assert_eq!(release(&answered).await == first, is_same_object, "{answer}");
+    }
+    assert!(operator.get(&first).await.text().contains("e[.]bad[.]example"));
+}

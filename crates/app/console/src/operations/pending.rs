@@ -73,6 +73,10 @@ impl PlanInput {
 }
 
 impl PendingPlan {
+    pub(crate) fn resembles_list(&self) -> bool {
+        self.causes.contains("same-list")
+    }
+
     pub(crate) fn expires_at(&self) -> UnixSeconds {
         UnixSeconds(self.plan.made.0.saturating_add(LIFE_S))
     }

@@ -71,6 +71,24 @@ impl ConsoleReleasePlanner {
         Ok(id)
     }
 
+    /// Says whether a list replaces the stored one that it resembles, and makes the dry run again.
+    pub(crate) fn identify_list(
+        &self,
+        reader: &Reader<'_>,
+        plan: &PendingPlan,
+        is_new: bool,
+    ) -> Result<u64, ServiceError> {
+        let mut input = plan.input.clone();
+        input.query.new = is_new;
+        if !is_new {
+            input.query.replaces = plan.plan.objects.first().map(|object| object.table.object.hyphenated());
+        }
+
+        let id = self.create_and_store_plan(reader, input, plan.options.clone())?;
+        self.pending.remove(plan.id);
+        Ok(id)
+    }
+
     /// Opens a plan for its page. Reading TLP:RED is logged.
     pub(crate) fn load_plan_view(
         &self,
@@ -104,6 +122,10 @@ impl ConsoleReleasePlanner {
         plan: &Arc<PendingPlan>,
         is_text_read: bool,
     ) -> Result<PublishResponse, ServiceError> {
+        // The plan has the UUID of the stored list, so executing it would replace that unasked.
+        if plan.resembles_list() {
+            return Err(ServiceError::usage_error("say first whether it replaces the list that it resembles"));
+        }
         if plan.input.has_unread_text() && !is_text_read {
             return Err(ServiceError::usage_error("the list has text that the hub does not understand")
                 .with_hint("read it and confirm that it allows this release, or discard the plan"));

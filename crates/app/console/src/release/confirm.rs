@@ -57,6 +57,9 @@ fn execute(
             }
             redirect_to(&plan_path(plan))
         }
+        answer @ ("replaces" | "new") => {
+            redirect_to(&plan_path(releases.identify_list(reader, stored, answer == "new")?))
+        }
         "reject" => {
             releases.pending.remove(stored.id);
             viewer.redirect_with_notice("/release", &Notice::done("The plan is discarded. Nothing was released"))

@@ -133,6 +133,7 @@ fn read_import_options(form: &FormFields) -> PublishQuery {
         encoding: form.optional_text("encoding"),
         columns: form.optional_text("columns"),
         seen: form.optional_text("seen"),
+        replaces: form.optional_text("replaces"),
         not_inspected,
         ..PublishQuery::default()
     }
