@@ -3,7 +3,7 @@
 use cresset_gateway::fixture::TestPermission::Publishes;
 use cresset_hub::publish::request::PublishQuery;
 
-use super::browser::{Bench, OPERATOR};
+use super::browser::{Bench, OPERATOR, between};
 
 const LIST: &str = "TLP:GREEN\nTylko do wiadomości adresata.\nlogin[.]bad[.]example\n";
 
@@ -54,4 +54,21 @@ async fn a_list_that_resembles_a_stored_one_is_released_only_as_its_next_version
         assert_eq!(release(&answered).await == first, is_same_object, "{answer}");
     }
     assert!(operator.get(&first).await.text().contains("e[.]bad[.]example"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_edit_of_a_withdrawn_list_waits_as_its_plan_says() {
+    let bench = Bench::start().await;
+    let operator = bench.person(&[Publishes]).await;
+    let plan = async |last: &str| {
+        let list = format!("TLP:GREEN\na.bad.example\nb.bad.example\nc.bad.example\n{last}.bad.example\n");
+        operator.submit("/release", &[("text", &list), ("title", "Wave")]).await
+    };
+    let address = operator.submit(&plan("d").await, &[("action", "release")]).await;
+    let object = between(&address, "/objects/", '?');
+    operator.submit("/withdrawals", &[("object", &object), ("class", "legal-order"), ("reason", "a court")]).await;
+
+    let edited = plan("e").await;
+    assert!(operator.get(&edited).await.text().contains("<code>withdrawn</code>"));
+    assert!(operator.follow(&edited, &[("action", "release")]).await.contains("It waits in the inbox"));
 }

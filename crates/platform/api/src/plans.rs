@@ -92,7 +92,8 @@ impl PlanApprovalService {
             return Ok(self.build_response(&plan, &approvals));
         };
 
-        let approved = ApprovedPlan { file: plan, publisher: None, approvers: collect_approvers(&approvals) };
+        let approvers = collect_approvers(&approvals);
+        let approved = ApprovedPlan { file: plan, publisher: None, approvers, has_derived_uuid: false };
         let fault = self.check_document_matches(native, &approved).err();
         if fault.is_some() {
             check_expanded_plan_size(&approved.file)?;
@@ -147,7 +148,8 @@ impl PlanApprovalService {
         let digest = plan.digest();
         let mut approvals = self.publisher.load_approvals(&digest)?;
         let is_new = add_approval_if_new(&mut approvals, &approval);
-        let approved = ApprovedPlan { file: plan, publisher: None, approvers: collect_approvers(&approvals) };
+        let approvers = collect_approvers(&approvals);
+        let approved = ApprovedPlan { file: plan, publisher: None, approvers, has_derived_uuid: false };
         check_plan(&approved)?;
 
         if is_new {

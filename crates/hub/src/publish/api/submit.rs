@@ -128,12 +128,14 @@ impl Publisher {
             check_options_for_saved_plan(query, options)?;
 
             // Split a body into an approved plan and its document, and normalise the document with the plan's options.
-            let plan = self.load_approved_plan(user, query.source.as_deref(), &split_off_prefix(&mut body, length)?)?;
+            let mut plan =
+                self.load_approved_plan(user, query.source.as_deref(), &split_off_prefix(&mut body, length)?)?;
             let parameters =
                 PublishParameters { media_type: plan.file.media_type.clone(), ..PublishParameters::default() };
-            let (native, _) = self
+            let (native, found) = self
                 .normalise_document_and_pin_inputs(body, IntakeOptions::from_plan(&plan.file), user, parameters)
                 .await?;
+            plan.has_derived_uuid = found.amendments.values().any(|amendment| amendment.has_derived_uuid);
             (native, PublishMode::Plan(Box::new(plan)))
         } else {
             let options = IntakeOptions { identity: parse_identity(query)?, ..options };

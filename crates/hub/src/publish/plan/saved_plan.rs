@@ -25,6 +25,8 @@ pub struct ApprovedPlan {
     pub publisher: Option<u32>,
     /// Who approved it.
     pub approvers: BTreeSet<Approver>,
+    /// Whether intake has derived a UUID from the document's content, which the file does not record.
+    pub has_derived_uuid: bool,
 }
 
 /// Saves plans in a file that can be approved and executed later. Fails if the roster has changed since planning.
@@ -68,7 +70,7 @@ pub fn replan_and_require_unchanged(
     native: &[u8],
     approved: &ApprovedPlan,
 ) -> Result<(Vec<PlannedPublish>, PublishParameters), PublishError> {
-    let ApprovedPlan { file, publisher, approvers } = approved;
+    let ApprovedPlan { file, publisher, approvers, has_derived_uuid } = approved;
 
     let mut parameters = read_stated_options(file)?;
     parameters.amendments = file
@@ -76,6 +78,11 @@ pub fn replan_and_require_unchanged(
         .iter()
         .flat_map(|object| PublishParameters::extract_amendments(&object.table, object.overrides))
         .collect();
+    if *has_derived_uuid {
+        for PlannedObject { table, .. } in &file.objects {
+            parameters.amendments.entry((table.object, table.version)).or_default().has_derived_uuid = true;
+        }
+    }
     parameters.media_type.clone_from(&file.media_type);
     parameters.derived_from = DerivationInputs::from_plan(file).map(Box::new);
 
@@ -181,7 +188,7 @@ impl Publisher {
         }
 
         let approvers = collect_approvers(&self.load_approvals(&file.digest())?);
-        Ok(ApprovedPlan { file, publisher: user, approvers })
+        Ok(ApprovedPlan { file, publisher: user, approvers, has_derived_uuid: false })
     }
 
     /// Decodes a plan file, if this hub made it and it has not expired.
