@@ -69,12 +69,12 @@ pub(crate) fn routes(submissions: ContributionService, accounts: Arc<Accounts>) 
 impl ContributionService {
     /// Lists the pending contributions, oldest first.
     pub fn list_contributions(&self, accounts: &Accounts) -> Result<ContributionList, ServiceError> {
-        let mut list = self.contributions.summarise_submitted(accounts)?;
+        let mut contributions = self.contributions.summarise_submitted(accounts)?;
         for (number, submission) in self.submissions.list_pending()? {
-            list.contributions.push(self.summarise_submission(accounts, number, submission)?);
+            contributions.push(self.summarise_submission(accounts, number, submission)?);
         }
-        list.contributions.sort_by_key(|one| (one.since, one.id));
-        Ok(list)
+        contributions.sort_by_key(|one| (one.since, one.id));
+        Ok(ContributionList { contributions })
     }
 
     /// Returns a contribution with its document and units.

@@ -50,7 +50,8 @@ impl Contributions {
 
     /// Locks an event for editing; `None` if somebody else holds the lock.
     pub(crate) fn try_lock(&self, event: ObjectUuid) -> Option<EventLock> {
-        self.locks.try_lock(event)
+        let is_free = self.locks.lock().insert(event);
+        is_free.then(|| EventLock { locks: self.locks.clone(), event })
     }
 
     /// Updates an entry whose delayed publish has since been sent or cancelled. Returns `None` if the entry no longer exists.
@@ -309,24 +310,16 @@ fn find_possibly_published_version(contribution: &Contribution) -> Option<Object
 const AUTHORS_MAX: usize = 16;
 
 /// One writer at a time for each event.
-#[derive(Clone, Default)]
-struct EventLocks(Arc<parking_lot::Mutex<BTreeSet<ObjectUuid>>>);
+type EventLocks = Arc<parking_lot::Mutex<BTreeSet<ObjectUuid>>>;
 
 pub(crate) struct EventLock {
     locks: EventLocks,
     event: ObjectUuid,
 }
 
-impl EventLocks {
-    pub(super) fn try_lock(&self, event: ObjectUuid) -> Option<EventLock> {
-        let is_free = self.0.lock().insert(event);
-        is_free.then(|| EventLock { locks: self.clone(), event })
-    }
-}
-
 impl Drop for EventLock {
     fn drop(&mut self) {
-        self.locks.0.lock().remove(&self.event);
+        self.locks.lock().remove(&self.event);
     }
 }
 

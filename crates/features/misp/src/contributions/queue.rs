@@ -250,12 +250,6 @@ impl ContributionQueue {
             }
         }
 
-        self.destroy_unreferenced_records(outdated, &index);
-        Ok(index)
-    }
-
-    /// Destroys the `outdated` records to which no entry of `index` refers.
-    fn destroy_unreferenced_records(&self, mut outdated: BTreeSet<QueueNumber>, index: &ContributionIndex) {
         for part in index.values().flat_map(|entry| entry.contribution.chunk_and_index_numbers()) {
             outdated.remove(&part);
         }
@@ -266,6 +260,7 @@ impl ContributionQueue {
         {
             tracing::warn!(%error, "cannot remove outdated drafts: the next start tries again");
         }
+        Ok(index)
     }
 
     fn update(&self, index: &mut ContributionIndex, entry: ContributionEntry) -> Result<ContributionEntry> {
@@ -308,18 +303,12 @@ impl ContributionQueue {
         index.insert(index_key(&entry.contribution), entry.clone());
 
         // The number of records is limited, so the oldest published ones may have to go.
-        self.evict_oldest(index)?;
-        Ok(entry)
-    }
-
-    /// Evicts the oldest published entries once there are too many.
-    fn evict_oldest(&self, index: &mut ContributionIndex) -> Result<()> {
         while index.len() > ENTRIES_MAX {
             let Some(oldest) = find_oldest_published_entry(index).cloned() else { break };
             self.stored.remove(&[oldest.number])?;
             index.remove(&index_key(&oldest.contribution));
         }
-        Ok(())
+        Ok(entry)
     }
 }
 

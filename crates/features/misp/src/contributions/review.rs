@@ -75,12 +75,8 @@ impl Contributions {
         Ok(submitted)
     }
 
-    /// Summaries of the submitted contributions, oldest first.
-    pub fn summarise_submitted(&self, accounts: &Accounts) -> Result<ContributionList> {
-        let mut waiting = self.refresh_and_list_submitted()?;
-        waiting.sort_by_key(|entry| (entry.contribution.since, entry.number));
-        let contributions = waiting.iter().map(|entry| self.summarise(accounts, entry)).collect::<Result<_, _>>()?;
-        Ok(ContributionList { contributions })
+    pub fn summarise_submitted(&self, accounts: &Accounts) -> Result<Vec<ContributionSummary>> {
+        self.refresh_and_list_submitted()?.iter().map(|entry| self.summarise(accounts, entry)).collect()
     }
 
     /// One submitted contribution with its document.
@@ -116,19 +112,6 @@ impl Contributions {
             )));
         }
 
-        self.claim_and_publish(operator, contribution, document, query).await
-    }
-
-    /// Publishes a submitted event that an operator has approved. First claims it, which records the submitting
-    /// organisation as its owner, and undoes that if publishing fails.
-    /// Returns the publisher's report, and the event's UUID if it was accepted.
-    async fn claim_and_publish(
-        self: &Arc<Self>,
-        operator: Option<u32>,
-        contribution: Contribution,
-        document: Vec<u8>,
-        query: PublishQuery,
-    ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         // Keep a copy, so that the author can still read the event if publishing is delayed.
         let copy = document.clone().into();
 
@@ -147,7 +130,6 @@ impl Contributions {
 
         // Record the release, so that the author can go on editing the event.
         let this = self.clone();
-        let event = contribution.event;
         let released = Contribution { since: self.hub.now(), ..contribution };
         let record = move || this.record_release(released, is_on_hold, &copy);
         cresset_tasks::spawn_blocking(record).await.map_err(|_| ServiceError::internal("publishing stopped"))??;
