@@ -227,17 +227,13 @@ impl CustomCluster {
             .flat_map(|galaxy| members_mut(galaxy, CLUSTER))
             .find(|cluster| uuid_of(cluster) == Some(self.uuid));
         match known {
-            Some(known) => self.overwrite_older_copy(known),
+            Some(known) if read_cluster_version(known) < self.version => {
+                // Keep the analyst data, which MISP pushes separately from its cluster.
+                known.retain(|key, _| ElementKind::ANALYST_DATA.iter().any(|kind| kind.key() == key));
+                known.extend(self.fields.clone());
+            }
+            Some(_) => {}
             None => self.append_to_own_galaxy(galaxies),
-        }
-    }
-
-    /// Replaces the fields of `known`, a copy of this cluster, if it has an older version.
-    fn overwrite_older_copy(&self, known: &mut Fields) {
-        if read_cluster_version(known) < self.version {
-            // Keep the analyst data, which MISP pushes separately from its cluster.
-            known.retain(|key, _| ElementKind::ANALYST_DATA.iter().any(|kind| kind.key() == key));
-            known.extend(self.fields.clone());
         }
     }
 

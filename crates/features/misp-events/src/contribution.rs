@@ -76,8 +76,16 @@ impl Contribution {
         let timestamp = read_timestamp(event).filter(|timestamp| (1..now.0).contains(timestamp)).unwrap_or(now.0);
         let creator = creator.choose_replacement(event);
 
+        let mut out = RawJsonWriter::begin_event();
+        out.write_text_field("uuid", &uuid.hyphenated());
+        out.write_text_field("timestamp", &timestamp.to_string());
+        // Readers receive the event only after the hub has published it.
+        out.write_field("published", "true");
+        if let Some(creator) = creator {
+            out.write_field("Orgc", &json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }).to_string());
+        }
+
         // Copy the rest as the client wrote it, adding UUIDs to elements that have none.
-        let mut out = begin_event_with_server_fields(uuid, timestamp, creator);
         let mut element_writer = NewElementWriter::new(uuid_seed, timestamp);
         for (key, value) in event.fields().filter(|(key, _)| !is_set_by_server(key, creator)) {
             element_writer.write_field_completing_elements(key, value, &mut out);
@@ -89,19 +97,6 @@ impl Contribution {
         let document = out.end_event().finish_into_buffer(native);
         Ok(Self { uuid, version: ObjectVersion(timestamp), title, is_published, document })
     }
-}
-
-/// Begins an event with the fields that the server sets.
-fn begin_event_with_server_fields(uuid: ObjectUuid, timestamp: u64, creator: Option<&Organisation>) -> RawJsonWriter {
-    let mut out = RawJsonWriter::begin_event();
-    out.write_text_field("uuid", &uuid.hyphenated());
-    out.write_text_field("timestamp", &timestamp.to_string());
-    // Readers receive the event only after the hub has published it.
-    out.write_field("published", "true");
-    if let Some(creator) = creator {
-        out.write_field("Orgc", &json!({ "name": creator.name, "uuid": creator.uuid.hyphenated() }).to_string());
-    }
-    out
 }
 
 fn is_set_by_server(key: &str, creator: Option<&Organisation>) -> bool {

@@ -440,12 +440,8 @@ impl AttributeCriteria {
 
     /// Whether any filter can be satisfied only by an attribute.
     fn requires_matching_attribute(&self) -> bool {
-        let [first, second] = &self.parts;
-        let of_attribute = [&self.value, first, second, &self.type_name, &self.category, &self.relation, &self.comment];
-        let of_object = [&self.object_name, &self.template, &self.template_version];
-        let spans = [self.timestamp, self.own_timestamp, self.first_seen, self.last_seen];
-        of_attribute.into_iter().chain(of_object).any(Option::is_some)
-            || !spans.iter().all(TimeFilter::is_unbounded)
+        self.has_value_object_or_time_filter()
+            || self.type_name.is_some()
             || self.to_ids.is_some_and(|flag| flag != FlagFilter::Either)
             || self.deleted == FlagFilter::On
     }
@@ -455,16 +451,6 @@ impl AttributeCriteria {
         self.uuid.clone().map(FilterTerms::split_exclusions).is_none_or(|(included, excluded)| {
             self.scope != RestSearchScope::Objects && excluded.is_none() && included.matches_values([event].into_iter())
         })
-    }
-
-    fn has_only_basic_filters(&self) -> bool {
-        let [first, second] = &self.parts;
-        let of_attribute = [&self.value, first, second, &self.category, &self.relation, &self.comment];
-        let of_object = [&self.object_name, &self.template, &self.template_version];
-        let texts = [&self.tags, &self.blocked_tags, &self.anywhere];
-        let spans = [self.timestamp, self.own_timestamp, self.first_seen, self.last_seen];
-        of_attribute.into_iter().chain(of_object).chain(texts).all(Option::is_none)
-            && spans.iter().all(TimeFilter::is_unbounded)
     }
 
     /// Whether an attribute of `event` passes all filters. `object` is the object that contains it, if any.
@@ -529,6 +515,19 @@ impl AttributeCriteria {
             [text_field(attribute, key), original.unwrap_or(text_field(attribute, key))]
         };
         passes_filter(&self.type_name, names("type")) && passes_filter(&self.category, names("category"))
+    }
+
+    fn has_only_basic_filters(&self) -> bool {
+        let texts = [&self.tags, &self.blocked_tags, &self.anywhere];
+        !self.has_value_object_or_time_filter() && texts.into_iter().all(Option::is_none)
+    }
+
+    fn has_value_object_or_time_filter(&self) -> bool {
+        let [first, second] = &self.parts;
+        let of_attribute = [&self.value, first, second, &self.category, &self.relation, &self.comment];
+        let of_object = [&self.object_name, &self.template, &self.template_version];
+        let spans = [self.timestamp, self.own_timestamp, self.first_seen, self.last_seen];
+        of_attribute.into_iter().chain(of_object).any(Option::is_some) || !spans.iter().all(TimeFilter::is_unbounded)
     }
 
     fn matches_value(&self, type_name: &str, value: &str) -> bool {

@@ -60,18 +60,8 @@ impl ElementAddition {
             return Err(not_misp_error("expected an element or a list of elements"));
         }
 
-        let change = Self::serialise_as_event_update(elements, list, NewElementWriter::new(uuid_seed, now.0));
-
-        // Read the UUIDs back from the update, because the writer has filled in the missing ones.
-        Ok(Self { uuids: read_element_uuids(&change, list)?, change })
-    }
-
-    /// Writes an event that has only these elements.
-    fn serialise_as_event_update(
-        elements: &[Value<'_>],
-        list: ElementKind,
-        mut element_writer: NewElementWriter,
-    ) -> Vec<u8> {
+        // The update is an event that has only these elements.
+        let mut element_writer = NewElementWriter::new(uuid_seed, now.0);
         let mut out = RawJsonWriter::begin_event();
         out.write_key(list.key());
         out.write_opening_bracket('[');
@@ -79,7 +69,10 @@ impl ElementAddition {
             element_writer.write_with_uuids_and_timestamps(element, &mut out);
         }
         out.write_closing_bracket(']');
-        out.end_event().finish()
+        let change = out.end_event().finish();
+
+        // Read the UUIDs back from the update, because the writer has filled in the missing ones.
+        Ok(Self { uuids: read_element_uuids(&change, list)?, change })
     }
 }
 

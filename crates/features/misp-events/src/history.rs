@@ -262,7 +262,7 @@ impl EventHistory {
         document: &mut DocumentWriter<impl Write>,
     ) -> io::Result<()> {
         for list in CONTENT.into_iter().take(end).skip(*next_list) {
-            self.write_tombstones(list, document)?;
+            self.build_tombstones(list, None).try_for_each(|tombstone| document.write_list_member(list, &tombstone))?;
             *next_list += 1;
         }
         Ok(())
@@ -294,15 +294,10 @@ impl EventHistory {
         // A MISP object contains elements of its own.
         if list == "Object" {
             element.template = Some(Box::new(copy_template_fields(fields)));
-            self.record_inner_element_versions(uuid, fields, was_fetched);
-        }
-    }
-
-    /// Records the elements inside a MISP object.
-    fn record_inner_element_versions(&mut self, object_uuid: ObjectUuid, object: &Fields, was_fetched: bool) {
-        for list in IN_OBJECT {
-            for inner in members(object, list) {
-                self.record_element_version(list, Some(object_uuid), inner, was_fetched);
+            for list in IN_OBJECT {
+                for inner in members(fields, list) {
+                    self.record_element_version(list, Some(uuid), inner, was_fetched);
+                }
             }
         }
     }
@@ -332,10 +327,6 @@ impl EventHistory {
         if element.was_deleted {
             remove_attribute_timestamps(fields);
         }
-    }
-
-    fn write_tombstones(&self, list: &'static str, document: &mut DocumentWriter<impl Write>) -> io::Result<()> {
-        self.build_tombstones(list, None).try_for_each(|tombstone| document.write_list_member(list, &tombstone))
     }
 
     fn build_tombstones(&self, list: &'static str, parent: Option<ObjectUuid>) -> impl Iterator<Item = Value> {

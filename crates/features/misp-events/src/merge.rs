@@ -453,7 +453,9 @@ impl EventMerger {
             return self.out.write_value(old.raw);
         };
 
-        let mut by_uuid = index_by_uuid(sent);
+        // In reverse, so that the first of several members with one UUID counts.
+        let mut by_uuid: HashMap<_, _> =
+            sent.iter().rev().filter_map(|member| Some((uuid_of(member)?, member))).collect();
 
         // Write the stored children in their order, taking each one's update out of the index.
         self.out.write_opening_bracket('[');
@@ -500,17 +502,6 @@ const DISTRIBUTION: &str = "distribution";
 const SHARING_GROUP: u8 = 4;
 const INHERITED: u8 = 5;
 const OWN_ORGANISATION: &str = "\"0\"";
-
-/// Indexes the members of a list. If a UUID is repeated, the first wins.
-fn index_by_uuid<'v, 'a>(members: &'v [Value<'a>]) -> HashMap<ObjectUuid, &'v Value<'a>> {
-    let mut by_uuid = HashMap::with_capacity(members.len());
-    for member in members {
-        if let Some(uuid) = uuid_of(member) {
-            by_uuid.entry(uuid).or_insert(member);
-        }
-    }
-    by_uuid
-}
 
 /// Whether a hidden element's field survives an update.
 fn is_field_kept_on_update(key: &str) -> bool {

@@ -130,24 +130,19 @@ impl PackedEvent {
         for (key, value) in strip_event_wrapper(&outline).fields() {
             out.write_key(key);
             if self.has_compressed_members(key) {
-                self.write_compressed_list(key, &keep, &mut out);
+                out.write_opening_bracket('[');
+                self.for_each_compressed_member(key, &mut |member| {
+                    if keep(member) {
+                        out.write_value(member);
+                    }
+                });
+                out.write_closing_bracket(']');
             } else {
                 out.write_value(value.raw);
             }
         }
 
         Cow::Owned(out.end_event().finish())
-    }
-
-    /// Writes an array of those compressed members of `list` whose JSON text `keep` accepts.
-    fn write_compressed_list(&self, list: &str, keep: &dyn Fn(&str) -> bool, out: &mut RawJsonWriter) {
-        out.write_opening_bracket('[');
-        self.for_each_compressed_member(list, &mut |member| {
-            if keep(member) {
-                out.write_value(member);
-            }
-        });
-        out.write_closing_bracket(']');
     }
 }
 

@@ -125,7 +125,7 @@ impl Revision {
         out.write_key(name);
         match own_kind.child_kinds().iter().find(|kind| kind.key() == name) {
             Some(&kind) if value.is_array() || (value.raw == "null" && self.has_additions(key, kind)) => {
-                self.write_revised_list(kind, Some(value), self.list_additions(key), out);
+                self.write_revised_list(kind, Some(value), key, out);
             }
             _ => out.write_value(value.raw),
         }
@@ -140,7 +140,7 @@ impl Revision {
                 && !self.has_update_for_field(key, kind.key())
             {
                 out.write_key(kind.key());
-                self.write_revised_list(kind, None, self.list_additions(key), out);
+                self.write_revised_list(kind, None, key, out);
             }
         }
     }
@@ -164,10 +164,10 @@ impl Revision {
         &self,
         kind: ElementKind,
         list: Option<&Value<'_>>,
-        added: &[(ElementKey, String)],
+        parent: ElementKey,
         out: &mut RawJsonWriter,
     ) {
-        let added = added.iter().filter(|((added_kind, _), _)| *added_kind == kind);
+        let added = self.list_additions(parent).iter().filter(|((added_kind, _), _)| *added_kind == kind);
 
         // The additions that have not been written yet.
         let mut missing: HashSet<ElementKey> = added.clone().map(|(key, _)| *key).collect();

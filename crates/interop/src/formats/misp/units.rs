@@ -185,7 +185,9 @@ impl EventSplitter {
                 self.add_embedded_record(value, key, model, None, parent)
             }
             (Kind::Object(_), Some(MispFieldKind::Copy(model)), _) => {
-                self.add_embedded_element_copy(value, key, model, parent)
+                // A copy has its own labels. The original element has already reported their warnings.
+                let copy_labels = labels::read_element_labels(value, "copy", parent.labels, &mut Vec::new())?;
+                self.add_embedded_record(value, key, model, Some(copy_labels), parent)
             }
             (Kind::Array(_) | Kind::Long(_), Some(MispFieldKind::Record(model)), None) => {
                 self.add_embedded_record_list(value, key, model, parent)
@@ -193,19 +195,6 @@ impl EventSplitter {
             (Kind::Object(_), ..) if is_group => self.add_sharing_group(value, parent),
             _ => self.add_local_or_nonconforming_field(value, key, parent),
         }
-    }
-
-    /// Adds the embedded copy of another element, under its own labels.
-    fn add_embedded_element_copy(
-        &mut self,
-        value: &Value<'_>,
-        key: &str,
-        model: MispModel,
-        parent: &CurrentElement<'_>,
-    ) -> Result<(), ParseError> {
-        // Discard warnings, because the original element has already reported them.
-        let copy_labels = labels::read_element_labels(value, "copy", parent.labels, &mut Vec::new())?;
-        self.add_embedded_record(value, key, model, Some(copy_labels), parent)
     }
 
     /// Adds a field that is only for the users of its server, or does not fit the format.
@@ -462,7 +451,14 @@ impl EventSplitter {
     /// Adds a JSON value to the open unit with index `unit`, as one attribute for each leaf.
     fn add_value_to_unit(&mut self, value: &Value<'_>, unit: usize) -> Result<(), ParseError> {
         match &value.kind {
-            Kind::Array(_) | Kind::Long(_) if !is_empty_value(value) => self.add_array_to_unit(value, unit)?,
+            Kind::Array(_) | Kind::Long(_) if !is_empty_value(value) => {
+                let mut steps = MispStepAllocator::default();
+                // All members go into the same unit, so one marking serves to number them all.
+                let marking = Marking::unlabelled();
+                for member in value.members() {
+                    self.add_child_to_unit(steps.allocate_step(&member, &marking, None), &member, unit)?;
+                }
+            }
             Kind::Object(members) if !members.is_empty() => {
                 for (key, member) in members {
                     self.add_child_to_unit(PathStep::Key(key.as_ref().into()), member, unit)?;
@@ -473,18 +469,6 @@ impl EventSplitter {
             Kind::Array(_) | Kind::Long(_) => self.add_leaf(unit, "[]")?,
             Kind::Object(_) => self.add_leaf(unit, "{}")?,
             Kind::Scalar => self.add_leaf(unit, value.raw)?,
-        }
-        Ok(())
-    }
-
-    /// Adds each member of an array to the open unit with index `unit`.
-    fn add_array_to_unit(&mut self, array: &Value<'_>, unit: usize) -> Result<(), ParseError> {
-        let mut steps = MispStepAllocator::default();
-
-        // All members go into the same unit, so one marking serves to number them all.
-        let marking = Marking::unlabelled();
-        for member in array.members() {
-            self.add_child_to_unit(steps.allocate_step(&member, &marking, None), &member, unit)?;
         }
         Ok(())
     }

@@ -16,11 +16,6 @@ use crate::values::labelling::StatedHandling;
 const ELEMENT_LISTS: [&str; 3] = ["Attribute", "Object", "EventReport"];
 
 impl EventSummary {
-    fn from_misp_event(event: &Value<'_>) -> Self {
-        let summary = Self::without_digest(event);
-        Self { digest: summary.timestamp.is_none().then(|| hash_ignoring_whitespace(event)), ..summary }
-    }
-
     fn without_digest(event: &Value<'_>) -> Self {
         let label = match labels::read_element_labels(event, "event", &StatedHandling::default(), &mut Vec::new()) {
             Ok(handling) if handling.held.is_none() => match handling.tlp {
@@ -48,7 +43,10 @@ impl EventSummary {
 pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
     let mut summaries = Vec::new();
     for_each_event(document, &mut |event| {
-        summaries.push(EventSummary::from_misp_event(strip_event_wrapper(event)));
+        let event = strip_event_wrapper(event);
+        let summary = EventSummary::without_digest(event);
+        let digest = summary.timestamp.is_none().then(|| hash_ignoring_whitespace(event));
+        summaries.push(EventSummary { digest, ..summary });
         Ok(())
     })?;
     Ok(summaries)
