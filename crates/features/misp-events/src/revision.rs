@@ -158,8 +158,7 @@ impl Revision {
     }
 
     /// Writes one JSON list of a MISP event, such as its notes, with this revision's edits applied: first the
-    /// stored members of `list` that are not removed, then the `added` ones of this `kind` that the list lacks.
-    /// Each entry of `added` is an element's key (its kind and UUID) with its JSON text.
+    /// stored members of `list` that are not removed, then the additions to `parent` of this `kind` that it lacks.
     fn write_revised_list(
         &self,
         kind: ElementKind,
