@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use cresset_policy::Ceiling;
 use cresset_policy::plan::approval::Approver;
 use cresset_policy::plan::file::PlanFile;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::queues::{Queue, QueueNumber};
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
@@ -98,12 +100,15 @@ fn convert_hold<'d>(
 
     let mut entries = Vec::new();
     for (position, (saved, object)) in (0..).zip(plan.objects.iter().zip(objects)) {
-        let order = PublishParameters {
+        let mut order = PublishParameters {
             media_type: plan.media_type.clone(),
             derived_from: DerivationInputs::from_plan(&plan).map(Box::new),
             matchable: allows_private_matching(&saved.table),
             ..PublishParameters::from_release_audit(&saved.table, None).without_amendments()
         };
+
+        // The publisher has stated these recipients, so what they got of an earlier version is no ceiling.
+        order.addressing.ceiling = Some(Ceiling { tlp: Tlp::Red, covers_unlabelled: true, covers_telemetry: true });
         let first_person = if held.approvers.is_empty() { None } else { held.publisher };
 
         let waiting = Waiting {

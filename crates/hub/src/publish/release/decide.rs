@@ -85,7 +85,11 @@ fn add_causes(service: &Publisher, planned: &mut PlannedPublish, submission: Sub
     } else if submission.parameters.source.is_some() {
         rules = planned.list_unapproved_local_rules(&engine);
     }
-    planned.causes.extend(rules.iter().map(|rule| Cause::SecondPerson(rule.id.clone())));
+    for cause in rules.iter().map(|rule| Cause::SecondPerson(rule.id.clone())) {
+        if !planned.causes.contains(&cause) {
+            planned.causes.push(cause);
+        }
+    }
 
     if !planned.plan.releases_nothing() {
         planned.causes.extend(submission.held_until.map(Cause::Hold));

@@ -135,8 +135,8 @@ impl Publisher {
         let user = waiting.publisher.or(waiting.has_distribution_question().then_some(0));
         let mut decisions = Vec::new();
         for mut planned in parse_and_plan(self, &native, &parameters)? {
+            // The erased value may have been the only reason for a cause. The rest must then neither leave nor be lost.
             planned.causes = waiting.causes.clone();
-            planned.causes.retain(|cause| !matches!(cause, Cause::SecondPerson(_)));
 
             let mut decision = decide(self, planned, Submission::immediate(&parameters, user))?;
             if let Some(entry) = &mut decision.entry {
