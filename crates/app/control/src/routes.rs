@@ -32,10 +32,16 @@ impl ControlServices {
         misp: &Arc<MispGateway>,
         data: Vec<Arc<dyn GatewayData>>,
     ) -> Router {
-        // These three services need the gateway context, so they are built here.
+        // These services need the gateway context, so they are built here.
         let listing = BlockListExplainer { search: self.search.clone(), context: context.clone() };
         let subjects = SubjectRequests::new(context, data, self.action_log.clone());
         let admin = Arc::new(AccountAdmin::new(context.accounts.clone(), context.hub.clone()));
+
+        let names = policy::names::KnownNames {
+            policies: self.policies.clone(),
+            context: context.clone(),
+            connectors: self.status.targets.clone(),
+        };
 
         Router::new()
             .merge(accounts::routes(admin))
@@ -60,6 +66,7 @@ impl ControlServices {
             .merge(orders::routes(self.action_log.clone()))
             .merge(plans::routes(self.plans.clone()))
             .merge(policy::routes(self.policies.clone()))
+            .merge(policy::names::routes(names))
             .merge(publish::routes(self.publishing.clone()))
             .merge(quarantine::routes(QuarantineOrders::new(services)))
             .merge(recovery::routes(services.lifecycle.clone()))

@@ -65,6 +65,21 @@ impl SharingTable {
         self.limits.iter().find(|limit| limit.id == rule || limit.only_to_rule_id() == rule)
     }
 
+    /// Each source, country and group that a rule names and `known` lacks, after the rule's id.
+    pub fn find_unknown_names(&self, known: &BTreeSet<String>) -> Vec<(String, String)> {
+        let shares = self.shares.iter().map(|share| (&share.id, &share.source, share.to.as_slice()));
+        let limits =
+            self.limits.iter().map(|limit| (&limit.id, &limit.source, limit.only_to.as_deref().unwrap_or_default()));
+
+        let mut unknown = Vec::new();
+        for (id, sources, destinations) in shares.chain(limits) {
+            let members = destinations.iter().filter(|destination| !Destination::EXITS.contains(destination));
+            let names = sources.iter().cloned().chain(members.map(Destination::to_string));
+            unknown.extend(names.filter(|name| !known.contains(name)).map(|name| (id.clone(), name)));
+        }
+        unknown
+    }
+
     /// The [aliases](group_alias) of the groups that limits name.
     pub(crate) fn limiting_groups(&self) -> impl Iterator<Item = GroupId> {
         self.limits.iter().flat_map(Limit::groups)

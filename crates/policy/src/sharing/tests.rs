@@ -143,6 +143,14 @@ fn each_mistake_is_named() {
 }
 
 #[test]
+fn unknown_sources_countries_and_groups_are_found_with_their_rule() {
+    let table = SharingTable::parse(&(limit("only_to = ['group:north', 'public']\n") + TABLE)).unwrap();
+    let known = BTreeSet::from(["operators", "LU"].map(str::to_owned));
+    let unknown = Vec::from_iter(table.find_unknown_names(&known).iter().map(|(id, name)| format!("{id} {name}")));
+    assert_eq!(unknown, ["neighbours misp:national", "neighbours DE", "rule group:north", "amber-near DE"]);
+}
+
+#[test]
 fn a_limit_covers_every_stricter_label() {
     for tlp in Tlp::ALL {
         let plan = plan(TABLE, &labelled(tlp), &recipients(), &to_all(), OPERATORS);

@@ -2,6 +2,7 @@
 
 pub mod commands;
 pub mod effects;
+pub(crate) mod names;
 #[cfg(test)]
 mod tests;
 pub mod text;

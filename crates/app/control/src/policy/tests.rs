@@ -72,6 +72,23 @@ async fn a_recall_waits_and_leaves_the_object_with_the_hubs_that_may_have_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_recall_needs_no_second_person_and_leaves_the_other_holders_their_version() {
+    let alone = TestNode::start(|_| ()).await;
+    let hub = &alone.control;
+    let published = publish(hub, 1, "tlp:amber", Some("LU,EE")).await;
+
+    let table = [NEAR, "second_person = true\n"].concat();
+    assert_eq!(adopt(hub, &table).await, "recall:near  1 object went to EE\n");
+    assert!(approve(hub).is_empty(), "no new version leaves");
+    assert!(list_causes(hub).is_empty());
+    assert_eq!(preview(hub, &table), "");
+
+    let uuid = ObjectUuid::parse_hyphenated(&published.uuid).unwrap();
+    let current = hub.objects.catalog.current_version(&uuid).unwrap().live().unwrap();
+    assert_eq!(current.object.version.0, published.version);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_share_waits_within_the_limits_until_the_policy_changes_again() {
     let alone = TestNode::start(|_| ()).await;
     let hub = &alone.control;

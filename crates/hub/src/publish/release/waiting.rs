@@ -42,8 +42,11 @@ const BATCH_ENTRIES: usize = 128;
 impl Publisher {
     /// Records a person's approval, and releases the objects that need nothing more. One refusal does not stop the rest.
     pub fn approve_waiting(&self, user: u32, numbers: &[QueueNumber]) -> Result<PublishResponse, ServiceError> {
-        self.check_may_publish()?;
+        // A recall only takes something back, so it may use the disk's reserve.
         let (mut objects, others) = self.approve_recalls(user, numbers)?;
+        if !others.is_empty() {
+            self.check_may_publish()?;
+        }
         objects.extend(decide_again(self, &others, Some(user))?.into_iter().map(|(object, _)| object));
         Ok(PublishResponse { objects, plan: None, hold: None })
     }

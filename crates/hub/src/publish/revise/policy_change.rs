@@ -114,6 +114,7 @@ impl Publisher {
 
     /// Takes from other hubs what the policy in force no longer gives them.
     fn recall(&self, user: u32, uuid: &ObjectUuid, report: PublishedObject) -> Result<PublishedObject, ServiceError> {
+        self.check_may_restrict()?;
         let snapshot = self.membership.snapshot();
         let engine = self.policy.engine_for_release(&snapshot)?;
         let judge = Judge { service: self, snapshot: &snapshot, engine: &engine, known: Mutex::default() };
@@ -125,30 +126,29 @@ impl Publisher {
 
         // Hubs share a view, so ending it would take the object from all. A new version gives each what it may still have.
         match prepare_revision(self, uuid, |_, _| UnitEdit::Keep) {
-            Ok(revised) => revised.publish(self, Some(user)),
-            Err(error) if is_permanent(&error) => {
-                self.recall_by_notice(uuid, hubs)?;
-                Ok(PublishedObject { outcome: Outcome::Kept, ..report })
-            }
-            Err(error) => Err(error),
+            Ok(revised) if !revised.needs_second_person => revised.publish(self, Some(user)),
+            Err(error) if !is_permanent(&error) => Err(error),
+            _ => Ok(PublishedObject { outcome: self.recall_by_notice(uuid, &hubs)?, ..report }),
         }
     }
 
-    /// Takes all of an object from these hubs, for a format in which this hub cannot make a new version.
-    fn recall_by_notice(&self, uuid: &ObjectUuid, hubs: BTreeSet<HubId>) -> Result<(), ServiceError> {
+    /// Takes all of an object from these hubs, where no new version can leave at once. The other holders keep theirs.
+    fn recall_by_notice(&self, uuid: &ObjectUuid, hubs: &BTreeSet<HubId>) -> Result<Outcome, ServiceError> {
         let _locked = self.under_way.lock([*uuid].into());
         let records = load_own_versions(&self.catalog, uuid)?;
-        let Some(newest) = records.last() else { return Ok(()) };
+        let Some(newest) = records.last() else { return Ok(Outcome::Unchanged) };
         let format = self.find_format(Some(&newest.format));
         let later = (*uuid, ObjectVersion(newest.object.version.0.saturating_add(1)));
 
         let mut plan = SupersessionPlan::default();
-        for holders in group_by_newest_version(self, &records, hubs)? {
+        for holders in group_by_newest_version(self, &records, hubs.clone())? {
             plan.add_notice_for_holders(self, format, later, &holders, &PublishParameters::default())?;
         }
         let refused = collect_refused_objects(log_supersession_notices(self, plan.notices))?;
         if refused.is_empty() && plan.holders.iter().all(|holders| holders.notified) {
-            return Ok(());
+            let members = self.membership.snapshot().roster.hubs().iter().map(|hub| hub.id).collect::<BTreeSet<_>>();
+            let is_kept = group_by_newest_version(self, &records, &members - hubs)?.is_empty();
+            return Ok(if is_kept { Outcome::Kept } else { Outcome::Shared });
         }
         Err(ServiceError::usage_error("this hub can neither revise it nor tell its holders that it is superseded")
             .with_hint(format!("`cresset withdraw {}` takes it from every hub", uuid.hyphenated())))

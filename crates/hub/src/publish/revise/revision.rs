@@ -33,6 +33,7 @@ use crate::publish::{PublishError, Publisher};
 pub(crate) struct RevisedDocument {
     pub(crate) document: Vec<u8>,
     parameters: PublishParameters,
+    pub(super) needs_second_person: bool,
 }
 
 #[derive(Default)]
@@ -177,7 +178,9 @@ fn normalise_and_validate_revision(
     }
     let mut parameters = PublishParameters { amendments, predecessor: Some(*uuid), ..parameters };
 
+    let mut needs_second_person = false;
     for planned in crate::publish::parse_and_plan(service, &document, &parameters)? {
+        needs_second_person |= planned.plan.audit.needs_second_person();
         let next = &planned.parsed.object;
         if next.uuid == *uuid && next.version <= version {
             return Err(ServiceError::usage_error("this hub cannot number a new version of this format"));
@@ -193,7 +196,7 @@ fn normalise_and_validate_revision(
             parameters.derived_from = Some(Box::new(inputs.collect()));
         }
     }
-    Ok(RevisedDocument { document, parameters })
+    Ok(RevisedDocument { document, parameters, needs_second_person })
 }
 
 /// [`prepare_revision`] for an object that is not published yet: its document, in the same version.

@@ -69,6 +69,7 @@ pub fn run_policy_command<E: From<CommandError>>(
 
 fn adopt_policy(client: &ControlClient, arguments: &AdoptArguments, output: Output) -> CommandResult {
     let source = PolicySourceText::read(&arguments.policies)?;
+    print_unknown_names(client, &source);
     if arguments.dry_run {
         return preview_policy(client, &source, output);
     }
@@ -82,6 +83,19 @@ fn adopt_policy(client: &ControlClient, arguments: &AdoptArguments, output: Outp
     submit_policy_change(client, policy::ADOPT, &request, output)
         .inspect(|_| _ = check::print_policy_warnings(client, &source))
         .inspect_err(|_| check::print_policy_errors(client, &source))
+}
+
+/// Only warns, because a connector or a member may be added later.
+fn print_unknown_names(client: &ControlClient, source: &PolicySourceText) {
+    let request = PreviewRequest { policies: source.text().to_owned(), from: None };
+
+    // The next call reports a policy that does not load, or a hub that does not answer.
+    for (rule, name) in client.call(policy::names::UNKNOWN_NAMES, &request).unwrap_or_default() {
+        let _ = writeln!(
+            io::stderr(),
+            "warning: rule `{rule}` names `{name}`, which this hub does not know; is it misspelt?"
+        );
+    }
 }
 
 fn preview_policy(client: &ControlClient, source: &PolicySourceText, output: Output) -> CommandResult {
