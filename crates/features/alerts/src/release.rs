@@ -102,7 +102,8 @@ impl AlertService {
 
         let AlertRelease { planned, document, parameters } = release;
         let published = self.publisher.release_or_wait(document, planned, &parameters, author.user())?;
-        let waiting = if published.outcome == Outcome::Waiting { published.waiting } else { None };
+        let is_unsigned = published.release.is_some_and(|leaf| leaf.state == LeafState::Pending);
+        let waiting = if published.outcome == Outcome::Waiting && !is_unsigned { published.waiting } else { None };
         let mut queued = published.queued;
         if waiting.is_some() {
             recipients.clear();
@@ -112,7 +113,7 @@ impl AlertService {
         }
 
         // Those that are not queued for another reason wait for the signature.
-        if published.release.is_some_and(|leaf| leaf.state == LeafState::Pending) {
+        if is_unsigned {
             for HubName { country, domain } in recipients.iter().cloned() {
                 if !queued.iter().any(|hub| hub.domain == domain) {
                     queued.push(QueuedRecipient { country, domain, reason: QueueReason::Unsigned });

@@ -146,6 +146,39 @@ async fn follow_ups_go_to_those_who_had_it_and_are_still_in_the_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stix_file_that_is_marked_again_does_not_reach_a_new_member() {
+    let group = Group::start().await;
+    let publisher = &group.origin.services.publisher;
+    let indicator = |number: u8, modified: &str, marking: &str| {
+        json!({
+            "type": "indicator", "spec_version": "2.1", "id": format!("indicator--{}", id(number).hyphenated()),
+            "created": "2026-03-01T12:00:00.000Z", "modified": modified, "valid_from": "2026-03-01T12:00:00.000Z",
+            "pattern": format!("[domain-name:value = 'host{number}.example.org']"), "pattern_type": "stix",
+            "object_marking_refs": [format!("marking-definition--{marking}")],
+        })
+    };
+    let publish = async |number: u8, objects: serde_json::Value, to_group: Option<&str>| {
+        let bundle =
+            json!({ "type": "bundle", "id": format!("bundle--{}", id(number).hyphenated()), "objects": objects });
+        let query = json!({ "group": to_group, "media_type": cresset_interop::stix::STIX_MEDIA_TYPE });
+        let query = serde_json::from_value(query).unwrap();
+        publisher.publish(Some(1_001), bundle.to_string().into_bytes(), query).await.unwrap().objects.remove(0)
+    };
+
+    let amber =
+        [1, 2].map(|number| indicator(number, "2026-03-01T12:00:00.000Z", "f88d31f6-486f-44da-b317-01333bde0b82"));
+    let first = publish(8, json!(amber), Some("energy")).await;
+    group.change_roster(&ALL, None);
+    let red = indicator(1, "2026-03-02T12:00:00.000Z", "5e57c739-391a-4eb3-b6be-7d15ca92d5ed");
+    publish(9, json!([red]), None).await;
+
+    let uuid = cresset_protocol::ids::ObjectUuid::parse_hyphenated(&first.uuid).unwrap();
+    assert!(publisher.find_live_local_version(&uuid).unwrap().unwrap().version().0 > first.version);
+    let recipients = publisher.find_unit_recipients(&uuid, None).unwrap();
+    assert!(recipients.len() == 1 && !recipients.contains_key(&group.newcomer.log.me), "{recipients:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_approval_does_not_cover_a_later_grant() {
     let group = Group::start().await;
     group.publish(1, 10, ["amber", "amber"]).await;

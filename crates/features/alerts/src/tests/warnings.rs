@@ -99,6 +99,24 @@ async fn an_alert_that_needs_a_second_person_waits_and_is_sent_on_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_alert_that_waits_for_the_start_up_check_can_be_withdrawn() {
+    use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
+    let net = Net::start().await;
+    let [at, ..] = net.services();
+    block_in_place(|| at.log.writer.pause());
+
+    let sent = net.at.send(&operator(), form("green", &[])).await.unwrap();
+    assert_eq!((sent.recipients.len(), sent.queued.len(), sent.waiting), (2, 2, None));
+    let uuid = id(&sent);
+    let (_, waiting) = at.publisher.review().find_unsent(&uuid).unwrap().unwrap();
+    assert_eq!(waiting.cause_names(), ["signing"]);
+
+    let request = LocalWithdrawalRequest { uuid, class: Class::Error, reason: "a mistake".into(), by: "a test".into() };
+    block_in_place(|| at.withdrawals.withdraw(&request)).unwrap();
+    assert!(at.publisher.review().find_unsent(&uuid).unwrap().is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_strict_alert_is_acknowledged_where_its_label_needs_a_second_person() {
     let net = Net::start().await;
     net.adopt(&FOUR_EYES.replace(r#""AMBER", "#, ""));

@@ -34,7 +34,7 @@ impl Publisher {
         planned.ok_or_else(|| ServiceError::internal("an object has no plan"))
     }
 
-    /// Commits the plan of a follow-up's `document`, or lets it wait if it needs a second person. It blocks.
+    /// Commits the plan of a follow-up's `document`, or lets it wait for a second person or the start-up check. It blocks.
     pub fn release_or_wait(
         &self,
         document: Vec<u8>,
@@ -46,7 +46,8 @@ impl Publisher {
         suppressed::screen_and_schedule_withdrawals(self, std::slice::from_mut(&mut planned), None)?;
 
         let floor = planned.parsed.object.marking.clone();
-        let submission = Submission::immediate(parameters, author);
+        let awaits_signing = !self.log.writer.status().gate_open;
+        let submission = Submission { awaits_signing, ..Submission::immediate(parameters, author) };
         let mut response = submit_plans(self, &document.into(), vec![planned], submission, Some(&floor))?;
         response.objects.pop().ok_or_else(|| ServiceError::internal("an object has no outcome"))
     }

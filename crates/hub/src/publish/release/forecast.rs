@@ -286,7 +286,8 @@ fn build_next_parameters(
     uuid: &ObjectUuid,
     (current, next): (ObjectVersion, ObjectVersion),
 ) -> Result<PublishParameters, ServiceError> {
-    let (_, mut parameters) = history::load_current_object_and_parameters(service, uuid)?;
+    let (_, parameters) = history::load_current_object_and_parameters(service, uuid)?;
+    let mut parameters = service.limit_to_earlier_audience(uuid, parameters)?;
     let before = PublishedVersion::load_newest(service, uuid)?.releases.iter().find_map(|release| release.overrides);
     let overrides =
         before.map(|before| Overrides { stated_version: before.stated_version.or(Some(current)), ..before });

@@ -137,6 +137,35 @@ impl Publisher {
         Ok(PublishParameters { followers: Some(followers), ..parameters })
     }
 
+    /// Like [`Self::limit_to_followers`], for a version whose markings may be wider. A hub from which only a marking withheld
+    /// the object may then get it, but none that has joined the consortium or the object's groups since.
+    pub(in crate::publish) fn limit_to_earlier_audience(
+        &self,
+        id: &ObjectUuid,
+        parameters: PublishParameters,
+    ) -> Result<PublishParameters, ServiceError> {
+        let snapshot = self.membership.snapshot();
+        let mut parameters = self.limit_to_followers(id, parameters)?;
+        let audience = parameters.followers.get_or_insert_default();
+
+        for ReleaseRecord { table, .. } in PublishedVersion::load_newest_record_and_releases(self, id)?.1 {
+            // A release of history lists the hubs that have joined since, too.
+            if table.is_history() {
+                continue;
+            }
+
+            let mut groups = table.situation.addressed_groups.clone();
+            groups.extend(table.classes.iter().flat_map(|class| class.groups.iter().flatten()));
+            for recipient in &table.recipients {
+                let Some(member) = snapshot.roster.hub(&recipient.hub) else { continue };
+                if (&snapshot.groups_of(member) & &groups).is_subset(&recipient.groups) {
+                    audience.insert(recipient.hub);
+                }
+            }
+        }
+        Ok(parameters)
+    }
+
     /// The addressing of the latest release of a local object.
     pub fn load_last_parameters(&self, id: &ObjectUuid) -> Result<PublishParameters, ServiceError> {
         Ok(PublishedVersion::load_newest(self, id)?.to_object_and_parameters()?.1)
