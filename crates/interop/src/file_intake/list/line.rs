@@ -268,19 +268,14 @@ fn parse_after_prefix<'t>(
     }
 
     // The prefix is accepted, so what it says applies to the values and their row.
-    mark_as_explicitly_introduced(&mut values.entries);
+    for value in &mut values.entries {
+        value.is_announced = true;
+    }
     if is_victim {
         values.entries = values.entries.into_iter().map(ListValue::into_victim).collect();
     }
     prefix.record_restrictions_and_verdict(&words, row);
     Some(values)
-}
-
-/// Records that the text introduces these values explicitly.
-fn mark_as_explicitly_introduced(values: &mut [ListValue]) {
-    for value in values {
-        value.is_announced = true;
-    }
 }
 
 fn choose_prefix_or_heading_type(prefix: Option<TypeHint>, heading: TypeHint) -> TypeHint {

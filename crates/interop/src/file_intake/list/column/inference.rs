@@ -58,7 +58,8 @@ pub(in crate::file_intake::list) fn infer_columns(
     let mut columns: Vec<Column> = headers.iter().map(|header| Column::new(header)).collect();
 
     mark_removal_columns(&mut columns);
-    mark_category_and_date_columns(&mut columns, sample);
+    mark_category_columns(&mut columns, sample);
+    mark_date_columns(&mut columns, sample);
     mark_range_and_contact_columns(&mut columns, sample);
     mark_type_and_valueless_columns(&mut columns, sample);
     mark_family_columns(&mut columns, sample);
@@ -464,12 +465,6 @@ fn is_as_number(cell: &str) -> bool {
 fn ends_with_country_code(cell: &str) -> bool {
     let Some((_, country)) = cell.rsplit_once(", ") else { return false };
     country.len() == 2 && country.bytes().all(|byte| byte.is_ascii_uppercase())
-}
-
-/// Finds categories and dates under other headers, or under none.
-fn mark_category_and_date_columns(columns: &mut [Column], sample: &[Vec<String>]) {
-    mark_category_columns(columns, sample);
-    mark_date_columns(columns, sample);
 }
 
 /// Marks the columns whose cells name kinds of threat or roles of hosts.
