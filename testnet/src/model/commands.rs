@@ -49,6 +49,7 @@ fn commands_of_disturbance(disturbance: &Disturbance) -> &'static [&'static str]
         Rejection => &["review reject"],
         Approval | ApprovalAfterRestore | Recall | StandingRule => &["policy adopt", "inbox approve"],
         Denial => &["inbox reject"],
+        Hold => &["inbox approve"],
         EmergencyStop => &["sharing stop", "sharing start"],
         BlockOrigin | BlockRecipient => &["peer block", "peer unblock"],
         QuarantineOrigin | BreachOrigin | BreachRecipient => &["peer quarantine"],

@@ -61,6 +61,7 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
         Review | Rejection => adopt_policy(hubs, &format!("@review(\"true\") {ONLY_GREEN}")),
         Refusal => adopt_policy(hubs, ONLY_GREEN),
         Approval | ApprovalAfterRestore | Denial => rules::SECOND_PERSON.adopt(hubs),
+        Hold => Ok(()),
         Recall => rules::LIMIT.adopt(hubs),
         StandingRule => rules::SHARE.adopt(hubs),
         BlockOrigin => hubs.run_command(Member::Lu, "peer block AT --reason exercise").map(drop),
@@ -118,6 +119,11 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
         Review | Refusal => revert_policy_and_decide_cases(hubs, member, "release")?,
         Rejection => revert_policy_and_decide_cases(hubs, member, "drop")?,
         Approval | ApprovalAfterRestore | Denial => answer_as_second_person(hubs, disturbance)?,
+        Hold => {
+            begin(hubs, CrashOrigin)?;
+            end(hubs, CrashOrigin)?;
+            User::Operator.answer(hubs, "approve", "hold")?;
+        }
         Recall => approve_and_drop_rule(hubs, &rules::LIMIT)?,
         StandingRule => approve_and_drop_rule(hubs, &rules::SHARE)?,
 
@@ -200,11 +206,11 @@ fn answer_as_second_person(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Res
     }
 
     if disturbance == Disturbance::Denial {
-        rules::SECOND_PERSON.answer(hubs, User::Colleague, "reject")?;
+        User::Colleague.answer(hubs, "reject", rules::SECOND_PERSON.cause)?;
     } else {
         // A machine is no first person, so its objects are still there for the operator.
-        rules::SECOND_PERSON.answer(hubs, User::Colleague, "approve")?;
-        rules::SECOND_PERSON.answer(hubs, User::Operator, "approve")?;
+        User::Colleague.answer(hubs, "approve", rules::SECOND_PERSON.cause)?;
+        User::Operator.answer(hubs, "approve", rules::SECOND_PERSON.cause)?;
     }
 
     // It takes both to drop such a rule.
@@ -213,7 +219,7 @@ fn answer_as_second_person(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Res
 }
 
 fn approve_and_drop_rule(hubs: &Hubs<'_>, rule: &rules::Rule) -> Result<()> {
-    rule.answer(hubs, User::Colleague, "approve")?;
+    User::Colleague.answer(hubs, "approve", rule.cause)?;
     User::Operator.order(hubs, &["policy", "rollback"])
 }
 

@@ -14,6 +14,8 @@ use super::step::{Channel, Format, Member, Object, to_word};
 use crate::browser::Browser;
 
 const REASON: &str = "exercise";
+/// Longer than any disturbance.
+const HOLD_S: u32 = 86_400;
 /// A period of the situation report that covers any sequence.
 pub(super) const REPORT_DAYS: u32 = 30;
 
@@ -24,6 +26,8 @@ pub(super) struct Performer<'a> {
     pub(super) browser: Option<&'a Browser>,
     pub(super) object: Object,
     pub(super) uuids: Uuids,
+    /// Whether they publish with `--hold`.
+    pub(super) holds: bool,
 }
 
 impl Performer<'_> {
@@ -144,6 +148,9 @@ impl Performer<'_> {
         let mut options = if version.inherited_ceiling.is_some() { Vec::new() } else { state_terms(version)? };
         if format == Format::List {
             options.push(format!("feed=feed-{number}&{list_labels}"));
+        }
+        if self.holds {
+            options.push(format!("hold_s={HOLD_S}"));
         }
         self.hubs.publish(Member::At, &options.join("&"), document)
     }

@@ -3,9 +3,8 @@
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use serde_json::Value;
 
-use super::hubs::Hubs;
+use super::hubs::{Hubs, array_items};
 use super::step::Member;
 use crate::hub::PENDING;
 use crate::process::run_expecting_exit_codes;
@@ -13,7 +12,7 @@ use crate::process::run_expecting_exit_codes;
 /// A `sharing.toml` with one rule, and the cause under which objects wait for it.
 pub(super) struct Rule {
     table: &'static str,
-    cause: &'static str,
+    pub(super) cause: &'static str,
 }
 
 pub(super) const SECOND_PERSON: Rule = Rule {
@@ -45,18 +44,18 @@ impl Rule {
         let folder = folder.to_str().context("the path is not UTF-8")?;
         User::Operator.order(hubs, &["policy", "adopt", folder])
     }
-
-    /// Approves or rejects all that waits under this rule, if anything does.
-    pub(super) fn answer(&self, hubs: &Hubs<'_>, user: User, verb: &str) -> Result<()> {
-        let inbox = hubs.run_command(Member::At, "inbox")?;
-        if !inbox.to_string().contains(&Value::from(self.cause).to_string()) {
-            return Ok(());
-        }
-        user.order(hubs, &["inbox", verb, "--cause", self.cause])
-    }
 }
 
 impl User {
+    /// Approves or rejects all that waits for a cause, if anything does.
+    pub(super) fn answer(self, hubs: &Hubs<'_>, verb: &str, cause: &str) -> Result<()> {
+        let inbox = hubs.run_command(Member::At, "inbox")?;
+        if !array_items(&inbox["groups"]).any(|group| group["cause"] == cause) {
+            return Ok(());
+        }
+        self.order(hubs, &["inbox", verb, "--cause", cause])
+    }
+
     /// Gives an order at the origin, which may then wait for signing or for another person.
     pub(super) fn order(self, hubs: &Hubs<'_>, arguments: &[&str]) -> Result<()> {
         let hub = hubs.hub(Member::At);

@@ -186,9 +186,10 @@ impl Run<'_> {
     }
 
     fn perform_jobs_concurrently(&mut self, jobs: &[(Object, Action, Operation)], browser: Option<&Browser>) {
+        let holds = self.model.situation.disturbance == Some(Disturbance::Hold);
         let outcomes = map_concurrently(PERFORMERS, jobs, |(object, _, operation)| {
             let uuids = self.uuids.get(&object.number).cloned().unwrap_or_default();
-            let mut performer = Performer { hubs: &self.hubs, browser, object: *object, uuids };
+            let mut performer = Performer { hubs: &self.hubs, browser, object: *object, uuids, holds };
             performer.perform_operation(operation).map(|()| performer.uuids)
         });
 

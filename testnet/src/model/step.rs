@@ -170,6 +170,8 @@ pub(super) enum Disturbance {
     ApprovalAfterRestore,
     // Like an approval, but the second person rejects all.
     Denial,
+    // AT's operators put all that they publish on hold. At the end, AT crashes, and they send it early.
+    Hold,
     // AT's policy keeps all above TLP:GREEN from LU. At the end, AT recalls what LU got before.
     Recall,
     // AT's policy gives LU up to TLP:AMBER of what has no recipients. At the end, AT shares what it had kept.
@@ -215,9 +217,8 @@ impl Disturbance {
         match self {
             StopOrigin | CrashOrigin | RestoreOrigin | RestoreOriginEarly | BlockOrigin | SuspendOrigin
             | RotateOrigin | EmergencyStop | DaysPass | DeadTokenOrigin | ClockJumpOrigin | FullDiskOrigin
-            | QuarantineOrigin | BreachOrigin | Approval | ApprovalAfterRestore | Denial | Recall | StandingRule => {
-                Member::At
-            }
+            | QuarantineOrigin | BreachOrigin | Hold | Approval | ApprovalAfterRestore | Denial | Recall
+            | StandingRule => Member::At,
             StopRecipient | CrashRecipient | RestoreRecipient | Review | Refusal | Rejection | BlockRecipient
             | SuspendRecipient | RotateRecipient | DeadTokenRecipient | ClockJumpRecipient | FullDiskRecipient
             | BreachRecipient => Member::Lu,
@@ -229,8 +230,12 @@ impl Disturbance {
         matches!(self, Self::Approval | Self::ApprovalAfterRestore | Self::Denial)
     }
 
+    pub(super) fn lets_versions_wait(self) -> bool {
+        self.needs_second_person() || self == Self::Hold
+    }
+
     pub(super) fn has_national_rules(self) -> bool {
-        self.needs_second_person() || matches!(self, Self::Recall | Self::StandingRule)
+        self.lets_versions_wait() || matches!(self, Self::Recall | Self::StandingRule)
     }
 
     /// Whether the hub loses what has happened since the beginning.

@@ -2,7 +2,7 @@
 
 use super::state::{Fallback, ObjectState, Situation, WaitingVersion};
 use super::version::{Label, Version};
-use crate::model::step::{Action, Channel, Disturbance, Member};
+use crate::model::step::{Action, Channel, Disturbance, FirstLabel, Member};
 
 impl ObjectState {
     /// Whether the model knows the result of an action under the rules, now and earlier.
@@ -16,7 +16,8 @@ impl ObjectState {
 
         if let Some(waiting) = &self.waiting {
             // MISP's API edits the stored version, not the one that waits.
-            let can_replace = situation.needs_second_person() && self.object.channel != Channel::Api;
+            let can_wait = situation.disturbance.is_some_and(Disturbance::lets_versions_wait);
+            let can_replace = can_wait && self.object.channel != Channel::Api;
             return !self.is_withdrawn && !waiting.is_rejected && (is_withdrawal || (is_next_file && can_replace));
         }
 
@@ -42,21 +43,38 @@ impl ObjectState {
             self.stop_requiring_quotes_and_reports();
         }
 
-        // MISP's API keeps a dropped value as a deleted attribute.
-        let has_deleted_amber =
-            self.object.uses_misp_api() && version.dropped.values().any(|value| value.label > Label::Green);
-        let has_amber = has_deleted_amber || version.labels().any(|label| label > Label::Green);
-        let stays_kept = self.is_kept && version.to.is_empty();
-        if !has_amber || stays_kept || !situation.needs_second_person() {
+        if !self.must_wait(version, situation) {
             self.waiting = None;
-            self.is_kept &= version.to.is_empty() && !version.has_standing_rule;
+            self.is_kept = self.stays_kept(version);
             return;
         }
 
         let is_first_version = self.current.values.is_empty();
         self.is_kept |= is_first_version;
-        let earlier = Fallback { version: self.current.clone(), is_promised: true };
+
+        // A first version on hold is not even stored.
+        let is_promised = !is_first_version || situation.needs_second_person();
+        let earlier = Fallback { version: self.current.clone(), is_promised };
         self.waiting.get_or_insert(WaitingVersion { earlier, holders: self.holders.clone(), is_rejected: false });
+    }
+
+    fn must_wait(&self, version: &Version, situation: &Situation) -> bool {
+        if situation.disturbance == Some(Disturbance::Hold) {
+            let is_released = [Member::Lu, Member::Ee].iter().any(|hub| version.strictest_label_at(*hub).is_some());
+            return is_released && self.object.channel != Channel::Api;
+        }
+
+        // MISP's API keeps a dropped value as a deleted attribute.
+        let has_deleted_amber =
+            self.object.uses_misp_api() && version.dropped.values().any(|value| value.label > Label::Green);
+        let has_amber = has_deleted_amber || version.labels().any(|label| label > Label::Green);
+        has_amber && situation.needs_second_person() && !self.stays_kept(version)
+    }
+
+    /// Whether the object is still kept once this version has stopped waiting.
+    fn stays_kept(&self, version: &Version) -> bool {
+        let has_recipients = !version.to.is_empty() || version.has_standing_rule;
+        self.is_kept && self.object.first_label == FirstLabel::Kept && !has_recipients
     }
 
     /// Holders keep the earlier version, unless the one that waits restricts it.
@@ -73,7 +91,7 @@ impl ObjectState {
         }
 
         match disturbance {
-            Disturbance::Approval | Disturbance::ApprovalAfterRestore => self.approve(),
+            Disturbance::Approval | Disturbance::ApprovalAfterRestore | Disturbance::Hold => self.approve(),
             Disturbance::Denial => self.reject(),
             Disturbance::Recall if self.current.embargo_until.is_none_or(|end| end <= now) => self.recall(),
             Disturbance::StandingRule if self.follows_standing_rule(&self.current) => self.share(),
@@ -83,7 +101,7 @@ impl ObjectState {
 
     fn approve(&mut self) {
         if self.waiting.take_if(|waiting| !waiting.is_rejected).is_some() {
-            self.is_kept &= self.current.to.is_empty();
+            self.is_kept = self.stays_kept(&self.current);
         }
     }
 

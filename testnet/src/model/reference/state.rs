@@ -108,7 +108,7 @@ pub(super) struct Fallback {
     pub(super) is_promised: bool,
 }
 
-/// The newest version has not been released, because it needs a second person.
+/// The newest version has not been released, because it needs a second person or is on hold.
 #[derive(Clone, Debug)]
 pub(super) struct WaitingVersion {
     /// The last one that did not wait. It has no values if there is none.
