@@ -53,9 +53,9 @@ use crate::catalog::lineage::LineageSource;
 use crate::catalog::superseded::{SupersededScope, SupersededViews};
 use crate::config::RetentionPeriod;
 use crate::log::LocalLog;
-use crate::membership::Membership;
 use crate::membership::first_contact::FirstContactCheck;
-use crate::order::Terms;
+use crate::membership::{Membership, MembershipSnapshot};
+use crate::order::{PublishParameters, Terms};
 use crate::policy::PolicyService;
 use crate::review::quality::QualityChecks;
 use crate::review::quality::report::QualityFindings;
@@ -137,6 +137,17 @@ struct RoomCoordinator {
     accounts: OnceLock<Box<dyn Fn() -> BTreeMap<u32, bool> + Send + Sync>>,
 }
 
+/// All that decided on a feed's last edition. While none of it changes, the same list need not be planned again.
+struct SharedEdition {
+    version: ObjectVersion,
+    /// They include the version that stands for the list's content.
+    parameters: PublishParameters,
+    rules: Vec<Vec<u8>>,
+    membership: Arc<MembershipSnapshot>,
+    /// Whether it has TLP:RED views, which an operator's repeat delivers again.
+    has_direct_views: bool,
+}
+
 /// Plans, holds and releases the objects of this hub.
 pub struct Publisher {
     me: HubId,
@@ -175,7 +186,7 @@ pub struct Publisher {
     /// The supersessions that could not be journaled yet.
     unjournaled: Mutex<BTreeMap<ObjectUuid, SupersededScope>>,
     /// Held from the comparison of an edition with the last one until its release.
-    editions: tokio::sync::Mutex<()>,
+    editions: tokio::sync::Mutex<BTreeMap<ObjectUuid, SharedEdition>>,
     /// Caches and progress for propagating markings between STIX documents.
     related: intake::related::PropagationState,
 }

@@ -11,6 +11,7 @@ use super::{
     DataSubjectService, ErasedObject, ErasureReport, RemainderAction, SubjectAllowRequest, SubjectDataItem,
     SubjectEraseRequest, SubjectValueMatcher,
 };
+use crate::catalog::ownership::are_unshared_copies;
 use crate::error::{ErrorKind, ServiceError};
 use crate::publish::erasure::{ErasureMethod, ValueEraser};
 use crate::publish::response::PublishedObject;
@@ -154,9 +155,14 @@ impl DataSubjectService {
             hits.into_iter().map(|hit| hit.record).partition(|record| record.origin == publisher.me());
 
         if let Some(newest) = own.iter().map(|record| record.object.version).max() {
+            // The rest of a kept version may wait already, with the terms that it was published under.
+            let waiting = publisher.review().find_waiting(uuid)?;
+            let is_rest_waiting = waiting.iter().any(|(_, entry)| entry.version > newest)
+                && are_unshared_copies(publisher.catalog(), &own)?;
+
             // If the version that readers get has the value, publish a clean one. Do that before withdrawing, so
             // that the rest is never lost and no MISP server permanently deletes the event in between.
-            if is_served {
+            if is_served && !is_rest_waiting {
                 let result = self.republish(uuid, needle, &request.rest, user, &mut erased);
 
                 // An `Invalid` error concerns one object and is only reported. Other errors end the request.

@@ -4,7 +4,7 @@ use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::schema::Schema;
 
 use super::{SubjectDataItem, SubjectValueMatcher};
-use crate::catalog::ownership::load_own_versions;
+use crate::catalog::ownership::{are_unshared_copies, load_own_versions};
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::erasure::{ErasureMethod, ValueEraser, matches_top_level_fields};
@@ -40,10 +40,12 @@ fn search_and_redact_waiting(
             continue;
         }
 
-        // If the version is stored as an object, the erasure request decides whether its rest is republished.
-        let stored = load_own_versions(publisher.catalog(), &waiting.uuid)?.pop();
+        // If hubs have got the version, the erasure request decides whether its rest is republished.
+        let mut stored = load_own_versions(publisher.catalog(), &waiting.uuid)?;
+        stored.retain(|record| record.object.version >= waiting.version);
+        let is_unshared = are_unshared_copies(publisher.catalog(), &stored)?;
         let rest = match document {
-            Some(document) if stored.is_none_or(|record| record.object.version < waiting.version) => {
+            Some(document) if is_unshared => {
                 redact_queued_document(publisher, waiting.order.media_type.as_deref(), &document, needle)
             }
             _ => None,

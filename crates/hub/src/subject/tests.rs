@@ -443,9 +443,8 @@ async fn a_waiting_batch_loses_only_the_person() {
     publish_with(owner, &batch(20, "unlabelled"), PublishQuery { label: None, ..query("intelmq") }).await.unwrap();
     let done = erase(owner, "203.0.113.7");
     let kept = Vec::from_iter(done.items.iter().map(|item| (item.kind.as_str(), item.keeps_rest)));
-    // The unlabelled batch is stored, so its rest is republished as an object, and that version asks again.
-    assert_eq!(kept, [("publish on hold", true), ("review case", false)]);
-    assert!(done.objects[0].awaits_review);
+    assert_eq!(kept, [("publish on hold", true), ("review case", true)]);
+    assert!(done.objects[0].withdrawn && done.objects[0].republished.is_none());
     assert!(find(owner, "203.0.113.7").items.is_empty());
     assert_eq!(find(owner, "203.0.113.8").items.len(), 2);
     let held = owner.publisher.review().list_unsent().unwrap();

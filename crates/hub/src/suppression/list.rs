@@ -29,6 +29,8 @@ pub(super) struct SuppressionIndex {
     digest_count: usize,
     /// The objects that have, or had, a version that was withdrawn for personal data.
     pub(super) personal: BTreeSet<ObjectUuid>,
+    /// The objects that have, or had, a withdrawn version with each digest in its sample.
+    samples: BTreeSet<(KeyedDigest, ObjectUuid)>,
     /// Erased and corrected values.
     pub(super) values: Arc<SubjectValueMatcher>,
     /// Erased values only.
@@ -45,6 +47,7 @@ impl SuppressionIndex {
             index: BTreeSet::new(),
             digest_count: 0,
             personal: BTreeSet::new(),
+            samples: BTreeSet::new(),
             values: empty.clone(),
             erased: empty,
         }
@@ -61,6 +64,11 @@ impl SuppressionIndex {
     pub(super) fn entries_with_prefix(&self, prefix: &str) -> impl Iterator<Item = &SuppressionEntry> {
         let named = self.positions.range(prefix.to_owned()..).take_while(move |(name, _)| name.starts_with(prefix));
         named.filter_map(|(_, position)| self.entries.get(*position))
+    }
+
+    pub(super) fn find_objects_with_sample(&self, digest: KeyedDigest) -> impl Iterator<Item = ObjectUuid> {
+        let range = (digest, ObjectUuid([0; 16]))..=(digest, ObjectUuid([u8::MAX; 16]));
+        self.samples.range(range).map(|(_, object)| *object)
     }
 
     /// Whether a restore had lost some or all of any listed version of an object.
@@ -114,6 +122,7 @@ impl SuppressionIndex {
         if let SuppressedContent::Withdrawn(withdrawn) = &entry.content {
             self.index.extend(withdrawn.indexed_digests().map(|digest| (digest, position)));
             self.digest_count += withdrawn.digest_count();
+            self.samples.extend(withdrawn.sample.iter().flatten().map(|digest| (*digest, withdrawn.object)));
             if withdrawn.is_personal_data_withdrawal() {
                 self.personal.insert(withdrawn.object);
             }

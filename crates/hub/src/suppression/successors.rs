@@ -2,6 +2,8 @@
 //!
 //! Only a person knows whether it still has what a court or a source objected to (`protocol-spec/13-withdrawal.md`, 13.6).
 
+use std::collections::BTreeSet;
+
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
@@ -23,22 +25,29 @@ struct Requester {
 impl SuppressionService {
     /// Whether `object` is the next version of such an object. If its UUID follows from its content, half of the values suffice.
     pub(crate) fn follows_withdrawal(&self, object: &CtiObject, has_derived_uuid: bool) -> Result<bool, StoreError> {
-        let list = self.list.read();
-        let prefix = if has_derived_uuid { "object/".to_owned() } else { object_entry_prefix(&object.uuid) };
-        let mut sample = None;
+        let schema = self.catalog.formats.schema(&object.media_type);
+        let sample = if has_derived_uuid { self.key.sample_values(schema, &object.units) } else { Vec::new() };
 
-        for entry in list.entries_with_prefix(&prefix) {
+        let list = self.list.read();
+        let mut candidates = BTreeSet::from([object.uuid]);
+        candidates.extend(sample.iter().flat_map(|digest| list.find_objects_with_sample(*digest)));
+        let prefixes = Vec::from_iter(candidates.iter().map(object_entry_prefix));
+
+        for entry in prefixes.iter().flat_map(|prefix| list.entries_with_prefix(prefix)) {
             let SuppressedContent::Withdrawn(withdrawn) = &entry.content else { continue };
-            if !withdrawn.is_own || withdrawn.class.0 == WithdrawReason::Error {
+
+            // After an erasure, the value itself is refused, so a successor that gets this far is the correction.
+            if !withdrawn.is_own
+                || withdrawn.class.0 == WithdrawReason::Error
+                || withdrawn.has_listed_value == Some(true)
+            {
                 continue;
             }
 
             if withdrawn.object != object.uuid {
                 let Some(earlier) = &withdrawn.sample else { continue };
-                let schema = self.catalog.formats.schema(&object.media_type);
-                let sample = sample.get_or_insert_with(|| self.key.sample_values(schema, &object.units));
                 let common = sample.iter().filter(|digest| earlier.contains(digest)).count();
-                if common == 0 || 2 * common < sample.len().max(earlier.len()) {
+                if 2 * common < sample.len().max(earlier.len()) {
                     continue;
                 }
             }

@@ -103,6 +103,7 @@ async fn an_edition_replaces_the_last_and_an_unchanged_one_is_only_renewed() {
     let returned = bench.publish(0..10).await;
     let repeated = bench.publish(0..10).await;
     assert_eq!(repeated.version, returned.version);
+    assert!(repeated.hubs.is_empty(), "an unchanged edition is not planned");
     assert!(repeated.feed.unwrap().unchanged);
 
     bench.hub.hub.pass(4 * EDITION_RENEWAL_S);

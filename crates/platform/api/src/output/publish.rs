@@ -316,7 +316,11 @@ pub fn exit_code(answer: &PublishResponse) -> ExitCode {
         return ExitCode::Failure;
     }
 
-    let is_kept = answer.objects.iter().all(|object| object.hubs.iter().all(|hub| hub.released.is_empty()));
+    // An unchanged edition of a feed may come without a plan.
+    let is_kept = answer.objects.iter().all(|object| {
+        let has_no_plan = object.feed.is_some() && object.hubs.is_empty() && object.not_released.is_none();
+        !has_no_plan && object.hubs.iter().all(|hub| hub.released.is_empty())
+    });
     if answer.objects.iter().any(|object| object.outcome == Outcome::Waiting) {
         ExitCode::Pending
     } else if is_kept {

@@ -26,8 +26,8 @@ use crate::publish::plan::repeat::narrows_terms;
 use crate::publish::plan::suppressed::schedule_outdated_withdrawal;
 use crate::publish::release::dispatch::{DocumentPlans, ask_without_storing, hold_or_commit};
 use crate::publish::request::{Lane, PublishQuery};
-use crate::publish::response::{FeedChange, Outcome, PublishResponse};
-use crate::publish::{OwnershipClaim, PlannedPublish, Publisher, parse_and_plan};
+use crate::publish::response::{FeedChange, Outcome, PublishResponse, PublishedObject};
+use crate::publish::{OwnershipClaim, PlannedPublish, Publisher, SharedEdition, parse_and_plan};
 use crate::review::RememberedAnswers;
 use crate::tables::Table;
 
@@ -52,7 +52,7 @@ impl Publisher {
         }
 
         // No other edition may be released between the comparison with the last one and the release.
-        let _editions_lock = self.editions.lock().await;
+        let mut editions = self.editions.lock().await;
         let mut submission =
             self.run_blocking_with_service(move |service| Submission::begin(service, sender, &document, query)).await?;
 
@@ -61,10 +61,16 @@ impl Publisher {
         let prepared = self.prepare_publish(sender.user(), body, &submission.query).await?;
 
         let is_urgent = submission.query.lane == Lane::Urgent;
-        self.run_blocking_with_service(move |service| {
-            parallel::run_with_urgency_flag(is_urgent, || submission.finish(service, prepared))
-        })
-        .await
+        let feed = submission.edition.uuid;
+        submission.shared = editions.remove(&feed);
+        let finishing = self.run_blocking_with_service(move |service| {
+            let response = parallel::run_with_urgency_flag(is_urgent, || submission.finish(service, prepared))?;
+            Ok((response, submission.shared))
+        });
+
+        let (response, shared) = finishing.await?;
+        editions.extend(shared.map(|shared| (feed, shared)));
+        Ok(response)
     }
 }
 
@@ -74,6 +80,8 @@ struct Submission {
     query: PublishQuery,
     edition: Edition,
     last: LastEdition,
+    /// How the last edition was shared, if that was since the hub started.
+    shared: Option<SharedEdition>,
     /// The row with the feed's assigned version before this request, which a refusal puts back.
     numbering: Option<Vec<u8>>,
     warnings: Vec<String>,
@@ -104,11 +112,11 @@ impl Submission {
         warnings.extend(warn_of_withdrawn_rows(service, sender, &withdrawn)?);
 
         let numbering = Table::AssignedVersions.open(&service.store).get(edition.uuid.hyphenated())?;
-        Ok(Self { sender, query, edition, last, numbering, warnings })
+        Ok(Self { sender, query, edition, last, shared: None, numbering, warnings })
     }
 
     /// Answers the request, and tells the publisher what has changed.
-    fn finish(mut self, service: &Publisher, prepared: PreparedPublish) -> Result<PublishResponse, ServiceError> {
+    fn finish(&mut self, service: &Publisher, prepared: PreparedPublish) -> Result<PublishResponse, ServiceError> {
         let (mut response, change) = match prepared {
             PreparedPublish::DryRun(dry_run) => {
                 let plans = dry_run.plan(service)?;
@@ -146,6 +154,19 @@ impl Submission {
             service.claim_object(&claim)?;
         }
 
+        let requested = match &request.mode {
+            PublishMode::Order(parameters) => Some(parameters.clone()),
+            PublishMode::Plan(_) => None,
+        };
+        if let Some(version) = self.find_repeated_version(service, requested.as_ref())? {
+            let object =
+                PublishedObject { uuid: self.edition.uuid.hyphenated(), version: version.0, ..Default::default() };
+            let change = FeedChange { unchanged: true, ..self.last.count_unchanged(service, &self.edition)? };
+            return Ok((PublishResponse { objects: vec![object], plan: None, hold: None }, change));
+        }
+        self.shared = None;
+        let rules = service.collect_release_rule_fingerprints();
+
         // Reuse the last edition's expiry time while it is close enough.
         if let PublishMode::Order(parameters) = &mut request.mode
             && let Some(inherited) = find_reusable_destroy_by(service, self.last.record.as_ref(), parameters)
@@ -166,12 +187,39 @@ impl Submission {
         let change = self.judge(service, &draft.plans, last_view)?;
         draft.plans.iter_mut().for_each(|planned| planned.is_edition = true);
         let waited = service.review.find_unsent(&self.edition.uuid)?.map(|(number, _)| number.0);
+        let membership = draft.membership.clone();
         let response = hold_or_commit(service, &request, draft)?;
+
+        if let (Some(parameters), [object]) = (requested, &response.objects[..])
+            && !object.views.is_empty()
+        {
+            let version = ObjectVersion(object.version);
+            let has_direct_views = object.views.iter().any(|view| view.direct);
+            self.shared = Some(SharedEdition { version, parameters, rules, membership, has_direct_views });
+        }
 
         let mut objects = response.objects.iter();
         let unchanged = objects
             .all(|object| object.outcome == Outcome::Unchanged || (waited.is_some() && object.waiting == waited));
         Ok((response, FeedChange { unchanged, ..change }))
+    }
+
+    /// The served version, if this request repeats the one that shared it, under the same rules. Feeds are polled, so
+    /// that is the usual case.
+    fn find_repeated_version(
+        &self,
+        service: &Publisher,
+        requested: Option<&PublishParameters>,
+    ) -> Result<Option<ObjectVersion>, ServiceError> {
+        let (Some(shared), Some(last)) = (&self.shared, &self.last.record) else { return Ok(None) };
+        let wants_delivery = shared.has_direct_views && matches!(self.sender, FeedPublisher::Operator(_));
+        let is_repeat = !wants_delivery
+            && shared.version == last.object.version
+            && requested == Some(&shared.parameters)
+            && shared.rules == service.collect_release_rule_fingerprints()
+            && Arc::ptr_eq(&shared.membership, &service.membership.snapshot())
+            && service.review.find_unsent(&self.edition.uuid)?.is_none();
+        Ok(is_repeat.then_some(shared.version))
     }
 
     /// Whether the edition waits only for new text, and restricts nothing that other hubs have. Fails if it looks broken.
