@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_federation::{CachingVerifier, Partners};
-use cresset_interop::{Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, fields};
+use cresset_interop::{Format, FormatCategory, ParseError, ParsedObject, RebuildError, fields};
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ConsortiumId, HubId, ObjectUuid, ObjectVersion, RosterDigest};
 use cresset_protocol::membership::RosterChain;
@@ -78,10 +78,6 @@ impl Format for PartnerRosters {
             .into_iter()
             .filter_map(|key| Some((key.to_owned(), find_text_field(view, key)?.into())));
         Ok(Value::Object(members.collect::<Map<String, Value>>()).to_string().into_bytes())
-    }
-
-    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
-        Vec::new()
     }
 }
 

@@ -139,8 +139,10 @@ pub trait Format {
     /// Fails if the view does not form a valid document of this format.
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError>;
 
-    /// What [`Format::rebuild`] cannot carry over from this view.
-    fn losses(&self, view: &VerifiedView) -> Vec<Loss>;
+    /// What [`Format::rebuild`] cannot carry over from this view. By default nothing.
+    fn losses(&self, _view: &VerifiedView) -> Vec<Loss> {
+        Vec::new()
+    }
 
     /// The roles of this format's fields. By default there are none: nothing is indexed, and any redaction removes all fields.
     fn schema(&self) -> &dyn Schema {

@@ -15,7 +15,7 @@ use cresset_protocol::object::view::VerifiedView;
 use data_encoding::HEXLOWER;
 
 use super::format::{
-    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, check_media_type, new_intelligence_object,
+    Format, FormatCategory, ParseError, ParsedObject, RebuildError, check_media_type, new_intelligence_object,
 };
 use super::intake::{IntakeContext, IntakeError, NormalisedDocument};
 use crate::values::json::{self, UnitSpec};
@@ -98,10 +98,6 @@ impl Format for MatchFormat {
 
     fn check(&self, view: &VerifiedView) -> Result<(), RebuildError> {
         MatchMessage::from_view(view).map(drop)
-    }
-
-    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
-        Vec::new()
     }
 
     fn schema(&self) -> &dyn Schema {

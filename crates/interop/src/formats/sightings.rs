@@ -22,7 +22,7 @@ use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 
 use super::format::{
-    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
+    Format, FormatCategory, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
     new_intelligence_object, new_unit,
 };
 use crate::values::json::{DocumentBuilder, quote_json_string};
@@ -57,10 +57,6 @@ impl Format for SightingsFormat {
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         rebuild(view)
-    }
-
-    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
-        Vec::new()
     }
 
     /// A batch uses MISP's keys.

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::document::{Alert, FieldErrors, Message};
 use crate::formats::format::{
-    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
+    Format, FormatCategory, ParseError, ParsedObject, RebuildError, TransferScope, check_media_type,
     new_intelligence_object,
 };
 use crate::formats::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
@@ -89,10 +89,6 @@ impl Format for AlertFormat {
         rebuild_if_valid(view, Alert::from_view(view).is_some())
     }
 
-    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
-        Vec::new()
-    }
-
     fn schema(&self) -> &dyn Schema {
         &AlertSchema
     }
@@ -125,10 +121,6 @@ impl Format for MessageFormat {
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         rebuild_if_valid(view, Message::from_view(view).is_some())
-    }
-
-    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
-        Vec::new()
     }
 
     fn schema(&self) -> &dyn Schema {

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::manifest::{ATTACHMENT_MEDIA_TYPE, ContentKey, Manifest, is_content_key_field, without_key};
 use crate::formats::format::{
-    Format, Loss, ParseError, ParsedObject, RebuildError, Warning, check_media_type, new_intelligence_object,
+    Format, ParseError, ParsedObject, RebuildError, Warning, check_media_type, new_intelligence_object,
 };
 use crate::formats::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
 use crate::values::json::{self, DerivedUnit, Step, UnitSpec, keys};
@@ -101,10 +101,6 @@ impl Format for AttachmentFormat {
         let invalid = || RebuildError::MediaType(view.share().media_type.clone());
         Manifest::from_view(view).ok_or_else(invalid)?;
         json::rebuild(without_key(view.clone()).units())?.finish().ok_or_else(invalid)
-    }
-
-    fn losses(&self, _: &VerifiedView) -> Vec<Loss> {
-        Vec::new()
     }
 
     fn schema(&self) -> &dyn Schema {
