@@ -2,6 +2,8 @@
 
 #[cfg(test)]
 pub(crate) mod fixture;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
@@ -9,6 +11,7 @@ use cresset_attachments::AttachmentService;
 use cresset_console::operations::PendingPlans;
 use cresset_control::ControlServices;
 use cresset_gateway::HubInfo;
+use cresset_gateway::accounts::Accounts;
 use cresset_gateway::storage::GatewayStorage;
 use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::startup::{self, HubDependencies, HubServices};
@@ -106,7 +109,9 @@ fn load_dependencies(
 ) -> Result<HubDependencies, ConfigError> {
     let checks = config.load_quality_checks()?;
     let detectors = config.load_detectors()?;
-    Ok(HubDependencies { backend, keys, clock, monotonic, formats: Formats::default(), detectors, checks, drafts })
+    let asset_source = Accounts::stored_assets(backend.gateway_state_directory(&config.hub));
+    let formats = Formats::default();
+    Ok(HubDependencies { backend, keys, clock, monotonic, formats, detectors, asset_source, checks, drafts })
 }
 
 #[derive(Debug, Error)]

@@ -167,7 +167,6 @@ pub struct Publisher {
     first_contact: FirstContactCheck,
     /// Content detectors that run before the policy decision.
     detectors: Detectors,
-    /// Adds the constituents' assets to the internal ones of `detectors`.
     asset_source: RwLock<AssetSource>,
     /// Quality checks, and the hold windows that follow from them.
     checks: QualityChecks,
@@ -191,7 +190,8 @@ pub struct Publisher {
     related: intake::related::PropagationState,
 }
 
-type AssetSource = Box<dyn Fn(&Arc<AssetIndex>) -> Arc<AssetIndex> + Send + Sync>;
+/// Adds the constituents' assets to the internal ones. It is called for every object.
+pub type AssetSource = Box<dyn Fn(&Arc<AssetIndex>) -> Arc<AssetIndex> + Send + Sync>;
 
 /// The services and settings that a [`Publisher`] is made of.
 pub(crate) struct PublisherParts {
@@ -206,6 +206,7 @@ pub(crate) struct PublisherParts {
     pub(crate) network: NetworkHandle,
     pub(crate) first_contact: FirstContactCheck,
     pub(crate) detectors: Detectors,
+    pub(crate) asset_source: AssetSource,
     pub(crate) checks: QualityChecks,
     pub(crate) benign: Arc<BenignValueService>,
     pub(crate) secrets: PublishSecrets,
@@ -228,7 +229,7 @@ impl Publisher {
             network: parts.network,
             first_contact: parts.first_contact,
             detectors: parts.detectors,
-            asset_source: RwLock::new(Box::new(Arc::clone)),
+            asset_source: RwLock::new(parts.asset_source),
             checks: parts.checks,
             benign: parts.benign,
             secrets: parts.secrets,
@@ -304,7 +305,7 @@ impl Publisher {
         Detectors { assets, ..self.detectors.clone() }
     }
 
-    /// Sets the function that adds the constituents' assets to the internal ones. It is called for every object.
+    /// Replaces the [`AssetSource`] that the hub started with.
     pub fn set_asset_source(&self, source: impl Fn(&Arc<AssetIndex>) -> Arc<AssetIndex> + Send + Sync + 'static) {
         *self.asset_source.write() = Box::new(source);
     }

@@ -261,6 +261,7 @@ fn start_unsigned<'a>(
         monotonic: consortium.monotonic_clock(),
         formats,
         detectors: Detectors::default(),
+        asset_source: Box::new(Arc::clone),
         checks: QualityChecks::load(&config.publish).unwrap(),
         drafts: Arc::new(NoDrafts),
     };

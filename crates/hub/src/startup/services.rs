@@ -18,7 +18,7 @@ use crate::lifecycle::LifecycleService;
 use crate::log::LocalLog;
 use crate::missed::MissedUpdateService;
 use crate::policy::PolicyService;
-use crate::publish::Publisher;
+use crate::publish::{AssetSource, Publisher};
 use crate::review::quality::QualityChecks;
 use crate::review::{GatewayDrafts, ReviewQueue};
 use crate::sightings::SightingService;
@@ -44,6 +44,8 @@ pub struct HubDependencies {
     pub formats: Formats,
     /// The detectors that scan objects before policy decides.
     pub detectors: Detectors,
+    /// The constituents' assets, for what is released while the hub starts.
+    pub asset_source: AssetSource,
     /// Quality checks before a release.
     pub checks: QualityChecks,
     /// The unpublished drafts of gateway accounts.

@@ -182,7 +182,7 @@ fn build_publisher(
     secret: &DataKey,
     dependencies: HubDependencies,
 ) -> Result<Arc<Publisher>, StartError> {
-    let HubDependencies { formats, detectors, checks, drafts, .. } = dependencies;
+    let HubDependencies { formats, detectors, asset_source, checks, drafts, .. } = dependencies;
     let me = log.me;
     let store = &log.store;
 
@@ -223,6 +223,7 @@ fn build_publisher(
         network,
         first_contact,
         detectors,
+        asset_source,
         checks,
         retention_classes: config.publish.retention.clone(),
         secrets: PublishSecrets::new(secret.secret_bytes()),

@@ -1,14 +1,16 @@
 //! All accounts, in memory and on disk.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cresset_hub::access::AccountId;
 use cresset_hub::jobs::{Job, Next};
+use cresset_hub::publish::AssetSource;
 use cresset_hub::state::data_dir;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_messages::{Catalogues, Locale};
+use cresset_policy::detectors::AssetIndex;
 use parking_lot::{Mutex, RwLock};
 
 use super::error::Result;
@@ -46,6 +48,26 @@ impl Accounts {
             revocations: None,
             unsaved: Mutex::default(),
             catalogues: RwLock::default(),
+        })
+    }
+
+    /// The assets in the files of a directory, for a hub whose jobs run before its accounts are open. They are read at the first
+    /// use, so after a restored hub has replayed its journal, and at most starts not at all.
+    pub fn stored_assets(folder: StateDirectory) -> AssetSource {
+        let stored: OnceLock<Arc<AssetIndex>> = OnceLock::new();
+        Box::new(move |internal: &Arc<AssetIndex>| {
+            if let Some(index) = stored.get() {
+                return index.clone();
+            }
+
+            match AccountFiles::new(folder.clone()).load_account_index() {
+                Ok(accounts) => stored.get_or_init(|| accounts.asset_index(internal)).clone(),
+                // The node stops when it opens these files itself.
+                Err(error) => {
+                    tracing::error!(%error, "cannot read the assets of constituents");
+                    internal.clone()
+                }
+            }
         })
     }
 
