@@ -144,6 +144,9 @@ pub struct Terms {
     pub planned_ceiling: Option<Ceiling>,
     #[n(7)]
     pub reach: Reach,
+    /// The number in the waiting room of the last rejected version whose limits they include.
+    #[n(8)]
+    pub(crate) last_rejected: Option<u64>,
 }
 
 impl Terms {

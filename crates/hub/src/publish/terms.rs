@@ -23,6 +23,8 @@ use super::{PlannedPublish, PublishError, Publisher};
 use crate::catalog::ownership::{Recipients, has_named_recipients, load_own_versions, load_recipients};
 use crate::membership::MembershipSnapshot;
 use crate::order::{PublishParameters, Reach, Terms, add_recipients_of, find_destruction_deadline};
+use crate::review::Numbered;
+use crate::tables::{self, Table};
 
 /// Addressing never has to vouch for TLP:GREEN, which every hub gets unless `--only` is given.
 const LOWEST_CEILING: Ceiling = Ceiling { tlp: Tlp::Green, covers_unlabelled: false, covers_telemetry: false };
@@ -74,7 +76,7 @@ impl TermsResolver<'_> {
         let copies = load_own_versions(&self.service.catalog, &parameters.predecessor.unwrap_or(object.uuid))?;
         let stored = copies.last().and_then(Terms::of);
         let are_stored = stored.is_some();
-        let mut earlier = match stored {
+        let earlier = match stored {
             Some(terms) => terms,
             None => self.reconstruct(&copies, object, parameters)?,
         };
@@ -84,10 +86,7 @@ impl TermsResolver<'_> {
             return Ok(ResolvedTerms { addressing: parameters.addressing.clone(), terms: earlier, are_stored });
         };
 
-        if let Some(waiting) = load_waiting_terms(self.service, &object.uuid)? {
-            earlier = Terms { reach: earlier.reach, ..waiting };
-        }
-        let mut terms = inherit(earlier, parameters, source);
+        let mut terms = inherit(add_unsent_terms(self.service, &object.uuid, earlier)?, parameters, source);
 
         let mut addressing = terms.addressing.clone();
         let mut serves_constituents = terms.serves_constituents;
@@ -295,9 +294,59 @@ fn list_shares<'e>(engine: &'e Engine, source: &'e str) -> impl Iterator<Item = 
     engine.sharing().shares.iter().filter(move |share| share.matches(source))
 }
 
-/// The terms of the newest version that is published and has not left.
-fn load_waiting_terms(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Terms>, StoreError> {
-    Ok(service.review.find_unsent(uuid)?.and_then(|(_, waiting)| Some(*waiting.terms?)))
+/// Updates the `stored` terms of an object by its versions that have not left: one that waits, and one that was rejected.
+fn add_unsent_terms(service: &Publisher, uuid: &ObjectUuid, stored: Terms) -> Result<Terms, StoreError> {
+    let mut terms = match service.review.find_unsent(uuid)?.and_then(|(_, waiting)| waiting.terms) {
+        Some(waiting) => Terms { reach: stored.reach, ..*waiting },
+        None => stored,
+    };
+
+    if let Some(rejected) = Table::RejectedTerms.open(&service.store).get_cbor::<Terms>(uuid.hyphenated())?
+        && rejected.last_rejected != terms.last_rejected
+    {
+        narrow(&mut terms, rejected);
+    }
+    Ok(terms)
+}
+
+/// Takes from `terms` what a rejected version took away. What it added was never released, and does not count.
+fn narrow(terms: &mut Terms, rejected: Terms) {
+    terms.last_rejected = rejected.last_rejected;
+    terms.destroy_by = terms.destroy_by.into_iter().chain(rejected.destroy_by).min();
+    terms.retain_s = terms.retain_s.into_iter().chain(rejected.retain_s).min();
+    if !rejected.has_recipients() {
+        return;
+    }
+
+    terms.serves_constituents &= rejected.serves_constituents;
+    terms.is_from_configuration &= rejected.is_from_configuration;
+
+    let addressing = &mut terms.addressing;
+    addressing.to.retain(|hub| rejected.addressing.to.contains(hub));
+    addressing.groups.retain(|group| rejected.addressing.groups.contains(group));
+
+    // Its other recipients keep what every hub got.
+    if addressing.to.is_empty() && addressing.groups.is_empty() && !addressing.only {
+        *addressing = Addressing { ceiling: Some(LOWEST_CEILING), ..rejected.addressing };
+    } else {
+        addressing.only |= rejected.addressing.only;
+    }
+}
+
+/// Keeps the limits of successors that are about to be rejected. They have restricted the stored version already.
+pub(super) fn remember_rejected_limits(service: &Publisher, entries: &[Numbered]) -> Result<(), StoreError> {
+    let mut rows = Vec::new();
+    for (number, waiting) in entries.iter().filter(|(_, waiting)| waiting.is_unsent()) {
+        let Some(terms) = waiting.terms.as_deref() else { continue };
+        let has_limits = terms.has_recipients() || terms.destroy_by.is_some() || terms.retain_s.is_some();
+        let is_earlier = |copy: &ObjectRecord| copy.object.version < waiting.version;
+        if has_limits && load_own_versions(&service.catalog, &waiting.uuid)?.iter().any(is_earlier) {
+            let limits = Terms { source: None, last_rejected: Some(number.0), ..terms.clone() };
+            rows.push(Table::RejectedTerms.cbor_row(waiting.uuid.hyphenated(), &limits));
+        }
+    }
+
+    if rows.is_empty() { Ok(()) } else { tables::commit(&service.store, rows) }
 }
 
 impl Publisher {
@@ -313,10 +362,12 @@ impl Publisher {
     /// Whether a person has named recipients for an object, which its next version inherits.
     pub fn has_named_recipients(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
         let stored = load_own_versions(&self.catalog, uuid)?.last().and_then(Terms::of);
-        match load_waiting_terms(self, uuid)?.or(stored) {
-            Some(terms) => Ok(terms.has_recipients() && !terms.is_from_configuration),
-            None => has_named_recipients(&self.catalog, uuid),
+        if stored.is_none() && has_named_recipients(&self.catalog, uuid)? {
+            return Ok(true);
         }
+
+        let terms = add_unsent_terms(self, uuid, stored.unwrap_or_default())?;
+        Ok(terms.has_recipients() && !terms.is_from_configuration)
     }
 }
 

@@ -312,6 +312,8 @@ tables! {
     MissedUpdatesUnsent: Hub("missed/unsent/"), OnlyIds, Rebuilt("the change feed");
     /// Written up to 0.5.0, and no longer read.
     OpenReviews: Hub("review-open/"), OnlyIds, Expendable;
+    /// By hyphenated UUID: the terms of the last successor that a person has stopped.
+    RejectedTerms: Hub("review-rejected-terms/"), OnlyIds, Journaled;
     ReviewAnswers: Hub("review-answers/"), OnlyIds, Lost("a later version is reviewed again");
     ReviewedMarkings: Hub("stix/marking/"), OnlyIds, Lost("the marking is reviewed again");
     ReviewedVersions: Hub("review-settled/"), OnlyIds, Lost("the version is reviewed again");

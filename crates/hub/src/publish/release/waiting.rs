@@ -26,6 +26,7 @@ use crate::publish::intake::normalise::{self, IntakeOptions};
 use crate::publish::intake::related;
 use crate::publish::plan::suppressed;
 use crate::publish::response::{Outcome, PublishResponse, PublishedObject};
+use crate::publish::terms::remember_rejected_limits;
 use crate::publish::versions::history::rebuild_stored_object;
 use crate::publish::{PlannedPublish, PublishError, Publisher, parse_and_plan, plan_already_marked_object};
 use crate::review::{self, Cause, Numbered, Waiting};
@@ -65,6 +66,7 @@ impl Publisher {
             }
         }
 
+        remember_rejected_limits(self, &entries)?;
         self.review.remove_waiting(&entries)?;
         Table::CancelledHold.open(&self.store).set_cbor("", &(last.0, self.log.now()))?;
         Ok(entries)

@@ -217,6 +217,27 @@ async fn the_successor_of_a_held_version_inherits_its_limits_also_when_it_leaves
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_successor_passes_on_what_it_took_away_and_nothing_else() {
+    let cases = [
+        ("green", plain(), only_to("EE"), "EE"),
+        ("amber", to("EE,LU"), to("EE"), "EE"),
+        ("amber", to("EE"), to("EE,LU"), "EE"),
+        ("amber", to("EE"), to("LU"), ""),
+        ("green", only_to("EE"), to("all"), "EE"),
+    ];
+    for (label, first, rejected, expected) in cases {
+        let hub = Bench::start().await;
+        hub.publish(1, &[label], first).await;
+        let number = hub.publish(2, &[label], PublishQuery { hold_s: Some(600), ..rejected }).await.waiting.unwrap();
+        cresset_tasks::block_in_place(|| hub.0.services.publisher.reject_waiting(&[QueueNumber(number)])).unwrap();
+
+        assert_eq!(hub.recipients(3, label, plain()).await, expected);
+        hub.publish(4, &[label], to("all,EE,LU")).await;
+        assert_eq!(hub.recipients(5, label, plain()).await, "EE,LU");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn constituents_wait_for_the_second_person_although_no_hub_is_addressed() {
     let hub = Bench::start().await;
     hub.adopt("[[limit]]\nid = 'amber'\nat_least = 'amber'\nsecond_person = true\n");
