@@ -16,14 +16,15 @@ use super::cache::{ClassVerdicts, ObjectProfile};
 use super::grant::{ReadGrant, preserves_observation_times};
 use super::handle::ObjectHandle;
 use super::output::{OutputTarget, TransferBoundary};
+use crate::catalog::Catalog;
 use crate::log::LocalLog;
 use crate::log::anchoring::LogConfirmations;
-use crate::order::Terms;
 
 /// Decides for one principal and output, under one state of the policy.
 #[derive(Clone)]
 pub(crate) struct AccessDecider<'a> {
     pub(super) log: &'a LocalLog,
+    pub(super) catalog: &'a Catalog,
     pub(super) engine: Arc<Engine>,
     pub(super) client: Client,
     pub(super) output: OutputTarget,
@@ -71,8 +72,10 @@ impl AccessDecider<'_> {
             // Policy does not know a partner consortium's hubs, so use the importing hub as the origin.
             context.object.origin = Some(OriginHub { hub: handle.origin, country });
         }
-        if self.engine.reads_source() {
-            context.object.source = handle.record.as_deref().and_then(Terms::of).and_then(|terms| terms.source);
+        if self.engine.reads_source()
+            && let Some(record) = &handle.record
+        {
+            context.object.source = self.catalog.find_source(record).ok()?;
         }
         context.object.kind = profile.kind;
         context.object.anchoring = self.load_anchoring_level_if_needed(handle);

@@ -53,6 +53,7 @@ impl AccessService {
     pub fn reader(&self, principal: Principal, output: OutputTarget, request: Weak<()>) -> Reader<'_> {
         let decider = AccessDecider {
             log: &self.log,
+            catalog: &self.catalog,
             engine: self.policy.current_engine(),
             client: principal.client.clone(),
             output,

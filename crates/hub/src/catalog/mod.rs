@@ -108,9 +108,13 @@ pub struct Catalog {
     /// For a pair of versions, whether the second only removes values from the first.
     only_removals: moka::sync::Cache<(ObjectRef, ObjectRef), bool>,
     origins: partner_rosters::OriginCache,
+    /// Each finds the source that an owning organisation stands for.
+    pub(crate) source_finders: parking_lot::RwLock<Vec<Box<SourceFinder>>>,
     objects_opened: AtomicU64,
     summaries_read: AtomicU64,
 }
+
+pub(crate) type SourceFinder = dyn Fn(&ObjectUuid) -> Option<String> + Send + Sync;
 
 /// Work done since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -152,6 +156,7 @@ impl Catalog {
             newest_graph: NewestGraph::default(),
             only_removals: moka::sync::Cache::new(ONLY_REMOVALS_CACHED_MAX),
             origins: partner_rosters::OriginCache::default(),
+            source_finders: Default::default(),
             objects_opened: AtomicU64::new(0),
             summaries_read: AtomicU64::new(0),
         }

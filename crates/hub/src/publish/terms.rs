@@ -141,6 +141,7 @@ impl TermsResolver<'_> {
                 raise_ceiling(&mut terms.addressing, table);
             }
         }
+        terms.source = terms.source.or(self.service.catalog.find_source(newest)?);
         if !terms.addressing.to.is_empty() || !terms.addressing.groups.is_empty() {
             terms.planned_ceiling = terms.addressing.ceiling;
         }

@@ -61,6 +61,12 @@ impl GatewayContext {
             snapshot.all().map(|account| (account.user_number(), account.is_enabled())).collect()
         });
 
+        let weak_accounts = Arc::downgrade(&accounts);
+        hub.publisher.add_source_finder(move |organisation| {
+            let snapshot = weak_accounts.upgrade()?.snapshot();
+            snapshot.organisation_accounts(*organisation).next().map(|account| account.source())
+        });
+
         let access = AccessService::new(hub.log.clone(), hub.policy.clone(), hub.catalog.clone(), sources, default_pap);
         Self {
             hub: HubInfo::new(&hub.log),

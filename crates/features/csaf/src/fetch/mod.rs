@@ -55,6 +55,8 @@ impl Connector for CsafFetcher {
 
 impl CsafFetcher {
     pub(crate) fn new(context: &GatewayContext, config: SourceConfig) -> Self {
+        context.publisher.register_connector(&format!("csaf/{}", config.name), config.terms("csaf").source);
+
         let state = context.storage.open(Table::CsafSources).with_prefix(format!("{}/", config.name));
         let schedule = ConnectorSchedule::from_interval_s(config.every);
         let handle = ConnectorHandle::new(&context.hub, "csaf", &config.name, ConnectorDirection::Pull, schedule);

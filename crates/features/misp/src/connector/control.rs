@@ -68,6 +68,8 @@ impl MispConnectorSet {
 impl MispConnector {
     pub(crate) fn new(config: ConnectorConfig, context: &GatewayContext, api: &Arc<ApiState>) -> Self {
         let hub = context.hub.clone();
+        context.publisher.register_connector(&format!("misp/{}", config.id), config.terms.source.clone());
+
         let host = host_organisation(&hub);
         let organisation = Organisation { uuid: host.uuid, name: host.name, sector: None, public_body: true };
         let account = Arc::new(Account { publishes: config.pull, ..Account::for_connector(&config.id, organisation) });

@@ -132,6 +132,8 @@ impl Connector for ScheduledPoller {
 
 impl Poller {
     pub(crate) fn new(config: SourceConfig, context: &GatewayContext, writer: Arc<TaxiiWriter>) -> Self {
+        context.publisher.register_connector(&format!("taxii/{}", config.name), config.terms("taxii").source);
+
         let schedule = ConnectorSchedule::from_interval_s(config.every);
         let poller = Self {
             handle: ConnectorHandle::new(&context.hub, "taxii", &config.name, ConnectorDirection::Pull, schedule),

@@ -12,6 +12,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use cresset_provenance::catalog::ExtractId;
+use cresset_provenance::objects::ObjectRecord;
 
 use super::definition::{Extract, Extractor};
 use super::stored::{DecisionGroup, ExtractHeader, ExtractLayer};
@@ -244,6 +245,12 @@ impl Reader<'_> {
             return Ok(None);
         }
         if self.access.log.membership.snapshot().quarantine_of(&handle.origin).is_some() {
+            return Ok(None);
+        }
+
+        // The groups that earlier releases stored mix the sources of this hub's objects.
+        let lacks_source = |record: &ObjectRecord| record.origin == self.access.log.me && record.terms.is_none();
+        if self.decider.engine.reads_source() && handle.record.as_deref().is_some_and(lacks_source) {
             return Ok(None);
         }
 

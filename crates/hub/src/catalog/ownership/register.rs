@@ -6,6 +6,7 @@ use cresset_provenance::objects::ObjectRecord;
 
 use super::load_accepted_versions;
 use crate::catalog::Catalog;
+use crate::order::Terms;
 use crate::tables::Table;
 
 /// Who owns an object, or who asks to change one.
@@ -43,6 +44,17 @@ impl Catalog {
     /// The owner of a stored object, withdrawn or not, whoever may see it.
     pub fn find_owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
         self.find_owner_of_versions(&load_accepted_versions(&self.store, object)?)
+    }
+
+    /// What `sharing.toml` calls the source of a stored version. Without stored terms, that follows from its owner.
+    pub(crate) fn find_source(&self, record: &ObjectRecord) -> Result<Option<String>, StoreError> {
+        let stored = Terms::of(record).and_then(|terms| terms.source);
+        if stored.is_some() || record.origin != self.me {
+            return Ok(stored);
+        }
+
+        let Some(Owner::Organisation(owner)) = self.find_owner(&record.object.uuid)? else { return Ok(None) };
+        Ok(self.source_finders.read().iter().find_map(|find| find(&owner)))
     }
 
     /// For whom an object is published: its owner or, before its first version is stored, whoever has claimed it.

@@ -7,7 +7,9 @@ use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
-use crate::catalog::ownership::{Claimant, Owner, OwnershipResolver, ReplacedContent, load_accepted_versions};
+use crate::catalog::ownership::{
+    Claimant, Owner, OwnershipResolver, ReplacedContent, derive_source_organisation_id, load_accepted_versions,
+};
 use crate::error::ServiceError;
 use crate::publish::Publisher;
 
@@ -26,6 +28,17 @@ impl Publisher {
     /// The owner of a stored object, regardless of visibility.
     pub fn find_owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
         self.catalog.find_owner(object)
+    }
+
+    /// Adds a way to tell which source an owner is, for objects that were stored without one.
+    pub fn add_source_finder(&self, find: impl Fn(&ObjectUuid) -> Option<String> + Send + Sync + 'static) {
+        self.catalog.source_finders.write().push(Box::new(find));
+    }
+
+    /// Says that the objects of the [organisation](derive_source_organisation_id) called `owner` come from a connector.
+    pub fn register_connector(&self, owner: &str, source: Option<String>) {
+        let organisation = derive_source_organisation_id(owner);
+        self.add_source_finder(move |other| if *other == organisation { source.clone() } else { None });
     }
 
     /// Assigns a stored object to an organisation, if the operators currently own it.

@@ -236,8 +236,7 @@ impl Judge<'_> {
         mut table: ReleaseAudit,
         is_kept: bool,
     ) -> Result<Option<Effect>, StoreError> {
-        table.situation.object.source =
-            Terms::of(record).and_then(|terms| terms.source).or(table.situation.object.source);
+        table.situation.object.source = self.service.catalog.find_source(record)?.or(table.situation.object.source);
 
         // Earlier detectors found fewer sectors.
         if table.detectors != DETECTORS_VERSION

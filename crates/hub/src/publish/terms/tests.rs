@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::*;
 use crate::access::{AccessService, AccountId, CarriedMarkings, OutputTarget, Principal};
+use crate::catalog::ownership::derive_source_organisation_id;
 use crate::log::two_person::OperatorApproval;
 use crate::policy::national::{self, NationalPolicyProposal};
 use crate::publish::request::PublishQuery;
@@ -235,6 +236,23 @@ async fn a_rejected_successor_passes_on_what_it_took_away_and_nothing_else() {
         hub.publish(4, &[label], to("all,EE,LU")).await;
         assert_eq!(hub.recipients(5, label, plain()).await, "EE,LU");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_without_stored_terms_has_the_source_of_its_owner() {
+    let hub = Bench::start().await;
+    let publisher = &hub.0.services.publisher;
+
+    // Without a source, the event is stored as 0.5.0 stored it.
+    let old = json!({ "uuid": EVENT, "timestamp": "100", "info": "Beacons", "Tag": [{ "name": "tlp:green" }] });
+    publisher.publish_from_gateway(old.to_string().into_bytes().into(), Default::default()).await.unwrap();
+    publisher.assign_to_organisation(&event(), &derive_source_organisation_id("misp/open")).unwrap();
+    hub.adopt("[[limit]]\nid = 'open'\nsource = ['feed:open']\nonly_to = ['LU']\n");
+    assert_eq!(hub.readers(), [true; 4]);
+
+    publisher.register_connector("misp/open", Some("feed:open".into()));
+    assert_eq!(hub.readers(), [true, true, false, true]);
+    assert_eq!(hub.recipients(2, "green", plain()).await, "LU");
 }
 
 #[tokio::test(flavor = "multi_thread")]
