@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::format::INTELMQ_MEDIA_TYPE;
 use super::misp::served::{Fields, is_true};
 use super::misp::{MISP_MEDIA_TYPE, default_category};
-use crate::values::fields::{find_field_by_key, parse_posix_seconds, text};
+use crate::values::fields::{parse_posix_seconds, text};
 use crate::values::observable::{DomainName, Host, Observable, parse_typed_value};
 use crate::values::timestamps::{in_seconds, parse_event_time};
 use crate::values::uuids::derive_name_based_uuid;
@@ -148,7 +148,7 @@ impl IndicatorTimes {
 
 /// The time under the first of these keys that has one.
 pub(crate) fn find_time_by_keys(unit: &Unit, names: &[&str]) -> Option<u64> {
-    names.iter().find_map(|name| parse_posix_seconds(&text(find_field_by_key(unit, name)?)?))
+    names.iter().find_map(|name| parse_posix_seconds(&text(unit.find_field(name)?)?))
 }
 
 impl Indicator {

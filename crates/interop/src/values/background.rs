@@ -60,7 +60,7 @@ pub(crate) fn is_from_mitre_attack(unit: &Unit) -> bool {
 }
 
 fn is_mitre_source_name(field: &Attribute) -> bool {
-    keys(field).next_back() == Some("source_name") && field.value.starts_with("\"mitre-")
+    field.last_key() == "source_name" && field.value.starts_with("\"mitre-")
 }
 
 fn is_stix(unit: &Unit) -> bool {

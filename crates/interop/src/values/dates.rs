@@ -5,7 +5,7 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 use minicbor::{Decode, Encode};
 
-use super::fields::{find_field_by_key, parse_posix_seconds, text};
+use super::fields::{parse_posix_seconds, text};
 use super::json::{is_derived, keys};
 
 /// The start of 1990. Programs write earlier dates, mostly of 1970, where they have none.
@@ -146,7 +146,7 @@ fn is_observation_time(unit: &Unit, field: &Attribute, time: u64) -> bool {
         return true;
     }
     // `observed-data` must have times, so converters fill in the time of the last edit.
-    let edited = || find_field_by_key(unit, "modified").and_then(text).and_then(|text| parse_plausible_time(&text));
+    let edited = || unit.find_field("modified").and_then(text).and_then(|text| parse_plausible_time(&text));
     STIX_OBSERVATIONS.contains(&unit.type_name.as_str())
         && is_stix_property(field)
         && (unit.type_name != "observed-data" || edited() != Some(time))

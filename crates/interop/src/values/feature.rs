@@ -8,9 +8,8 @@ use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
 use super::background::is_background;
-use super::fields::{find_field_by_key, text, texts};
+use super::fields::{text, texts};
 use super::incidental::{describes_publicly_available_file, is_value_unrelated_to_attacker};
-use super::json::keys;
 use super::observable::{Observable, mentioned_in, of_typed_value, values_in};
 use super::topic::{Topic, TopicKind, topics};
 
@@ -95,7 +94,7 @@ pub fn citations(schema: &dyn Schema, units: &Units) -> BTreeSet<usize> {
     let is_citation = |unit: &Unit| match unit.type_name.as_str() {
         "link" => true,
         "url" | "uri" => {
-            find_field_by_key(unit, "category").and_then(text).is_some_and(|category| category == "External analysis")
+            unit.find_field("category").and_then(text).is_some_and(|category| category == "External analysis")
                 || find_enclosing_stix_object(unit).is_some_and(|object| labelled.contains(object))
         }
         _ => false,
@@ -192,7 +191,7 @@ pub fn stated_values(schema: &dyn Schema, unit: &Unit) -> impl Iterator<Item = O
 /// Whether the unit has MISP's `disable_correlation` flag. On the container, the flag applies to the whole object.
 pub fn is_exempt(unit: &Unit) -> bool {
     let mut flags = unit.attributes.iter().filter(|field| matches!(field.value.as_str(), "true" | "1" | "\"1\""));
-    flags.any(|field| keys(field).next_back() == Some("disable_correlation"))
+    flags.any(|field| field.last_key() == "disable_correlation")
 }
 
 /// The event that contains the unit, in a batch of unrelated events such as IntelMQ sends.

@@ -8,7 +8,7 @@ use cresset_protocol::object::marking::Pap;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
 
-use super::json::{is_unescaped, keys};
+use super::json::is_unescaped;
 use super::labelling::Label;
 use super::timestamps;
 
@@ -21,11 +21,6 @@ pub fn text(field: &Attribute) -> Option<Cow<'_, str>> {
         Some(_) => serde_json::from_str(token).ok().map(Cow::Owned),
         None => token.starts_with(|first: char| first == '-' || first.is_ascii_digit()).then_some(token.into()),
     }
-}
-
-/// The first field of a unit whose last key is `key`.
-pub(crate) fn find_field_by_key<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
-    unit.attributes.iter().find(|field| keys(field).next_back() == Some(key))
 }
 
 /// The texts of the unit's fields that have any of `roles`, excluding generalised forms.

@@ -10,7 +10,6 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
 use super::fields::{parse_posix_seconds, text};
-use super::json::keys;
 use super::observable::{Observable, in_text};
 
 /// Minimum length of fingerprinted prose. Shorter texts, such as "phishing", occur in unrelated documents.
@@ -206,7 +205,7 @@ fn hash_unit(schema: &dyn Schema, unit: &Unit) -> ([u8; 32], bool) {
         }
 
         is_dated |= roles.has(FieldRoles::MODIFIED);
-        let key = keys(field).next_back().unwrap_or_default();
+        let key = field.last_key();
         for part in [key, "\0", &field.value, "\0"] {
             hasher.update(part);
         }

@@ -6,7 +6,7 @@
 use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::Schema;
 
-use super::fields::{find_field_by_key, text};
+use super::fields::text;
 use super::observable::{DomainName, Mailbox, Observable};
 use super::topic::Topic;
 
@@ -33,9 +33,9 @@ const TOOL_COMMENT_BYTES_MAX: usize = 32;
 pub(crate) fn is_value_unrelated_to_attacker(schema: &dyn Schema, unit: &Unit, value: &Observable) -> bool {
     let type_name = unit.type_name.as_str();
     match value {
-        Observable::Address(_) => find_field_by_key(unit, "comment")
-            .and_then(text)
-            .is_some_and(|comment| comment.to_lowercase().contains("sinkhole")),
+        Observable::Address(_) => {
+            unit.find_field("comment").and_then(text).is_some_and(|comment| comment.to_lowercase().contains("sinkhole"))
+        }
         Observable::Digest(_) => type_name.split('|').any(|part| TOOLCHAIN_HASHES.contains(&part)),
         Observable::Domain(name) => {
             TEXT_TYPES.contains(&type_name)
@@ -50,7 +50,7 @@ pub(crate) fn is_value_unrelated_to_attacker(schema: &dyn Schema, unit: &Unit, v
 
 /// Whether a unit's field describes a file that anybody can get, such as `Mimikatz x64` or `Legitimate signed driver`.
 pub(crate) fn describes_publicly_available_file(unit: &Unit, key: &str) -> bool {
-    find_field_by_key(unit, key).and_then(text).is_some_and(|comment| {
+    unit.find_field(key).and_then(text).is_some_and(|comment| {
         let first = comment.trim_start().split(|character: char| !character.is_alphabetic()).next().unwrap_or_default();
         HARMLESS_WORDS.iter().any(|word| word.eq_ignore_ascii_case(first))
             || (comment.len() <= TOOL_COMMENT_BYTES_MAX && is_tool_with_shared_hashes(first))

@@ -12,7 +12,7 @@ use std::cell::OnceCell;
 use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 
-use super::fields::{find_field_by_key, text};
+use super::fields::text;
 use super::json::keys;
 
 /// Longest id of a technique. `T1059.001` has nine bytes.
@@ -56,7 +56,7 @@ fn add_field_passages<'u>(
     field: &'u Attribute,
     found: &mut Vec<Passage<'u>>,
 ) {
-    let key = keys(field).next_back().unwrap_or_default();
+    let key = field.last_key();
     if is_never_searched(field, key) {
         return;
     }
@@ -145,7 +145,7 @@ fn choose_passage_kind_by_key(
 
         // An entry of a MISP catalogue (galaxy), whose `type` says whether it is an actor, malware or the like.
         "value" if unit.type_name == "GalaxyCluster" && keys(field).nth_back(1) == Some("GalaxyCluster") => {
-            let kind = *siblings.galaxy.get_or_init(|| kind_of_galaxy(&text(find_field_by_key(unit, "type")?)?));
+            let kind = *siblings.galaxy.get_or_init(|| kind_of_galaxy(&text(unit.find_field("type")?)?));
             Some(kind.map_or(PassageKind::Name, PassageKind::Topic))
         }
 
@@ -184,8 +184,7 @@ fn choose_passage_kind_for_value(
     roles: FieldRoles,
 ) -> Option<PassageKind> {
     // An advisory repeats a product for each version and build.
-    let has_category =
-        || *siblings.has_category.get_or_init(|| find_field_by_key(unit, "category").and_then(text).is_some());
+    let has_category = || *siblings.has_category.get_or_init(|| unit.find_field("category").and_then(text).is_some());
     let is_listed_product = || has_category() || keys(field).any(|key| key == "full_product_names");
     let has_space = || text(field).is_some_and(|text| text.contains(|c: char| c.is_whitespace() || c.is_control()));
 
@@ -215,7 +214,7 @@ fn map_attribute_to_topic_kind(type_name: &str) -> Option<TopicKind> {
 /// MISP exports an attribute that STIX has no type for as a custom object. Older versions put its type into the object's type.
 fn classify_converted_attribute(unit: &Unit, siblings: &SiblingFields<'_>) -> Option<PassageKind> {
     *siblings.converted.get_or_init(|| {
-        let stated = find_field_by_key(unit, "x_misp_type").and_then(text);
+        let stated = unit.find_field("x_misp_type").and_then(text);
         match stated.as_deref().or(unit.type_name.strip_prefix("x-misp-object-"))? {
             "text" | "comment" | "other" => Some(PassageKind::Description),
             "campaign-id" => Some(PassageKind::Name),
@@ -249,7 +248,7 @@ fn append_technique_id<'u>(
         return name;
     }
     let id = siblings.technique_id.get_or_init(|| {
-        let ids = unit.attributes.iter().filter(|field| keys(field).next_back() == Some("external_id"));
+        let ids = unit.attributes.iter().filter(|field| field.last_key() == "external_id");
         ids.filter_map(text).find(|id| id.starts_with('T') && id.len() <= TECHNIQUE_ID_BYTES_MAX)
     });
     match id.as_deref() {

@@ -7,8 +7,7 @@ use cresset_protocol::object::cti::Unit;
 use cresset_protocol::object::schema::Schema;
 
 use super::background::is_background;
-use super::fields::{find_field_by_key, text};
-use super::json::keys;
+use super::fields::text;
 use super::observable::CveId;
 use super::passage::{Passage, PassageKind, kind_of_galaxy, passages};
 use super::words::each_word;
@@ -62,12 +61,11 @@ pub fn searched_topics(schema: &dyn Schema, unit: &Unit) -> Vec<Topic> {
         PassageKind::Topic(kind @ (TopicKind::Actor | TopicKind::Malware | TopicKind::Campaign)) => Some(kind),
         _ => None,
     });
-    let is_custom_cluster = || find_field_by_key(unit, "default").is_some_and(|field| field.value == "false");
+    let is_custom_cluster = || unit.find_field("default").is_some_and(|field| field.value == "false");
     if let Some(kind) = kind
         && (!is_background(unit) || is_custom_cluster())
     {
-        let aliases =
-            unit.attributes.iter().filter(|field| matches!(keys(field).next_back(), Some("aliases" | "synonyms")));
+        let aliases = unit.attributes.iter().filter(|field| matches!(field.last_key(), "aliases" | "synonyms"));
         found.extend(aliases.filter_map(text).filter_map(|alias| Topic::new(kind, &alias)));
     }
     found

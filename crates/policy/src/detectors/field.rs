@@ -46,14 +46,6 @@ pub(super) fn decode_scalar_text(attribute: &Attribute) -> Option<Cow<'_, str>> 
     }
 }
 
-pub(super) fn last_path_key(attribute: &Attribute) -> &str {
-    let mut keys = attribute.path.iter().rev().filter_map(|step| match step {
-        PathStep::Key(key) => Some(key.as_str()),
-        _ => None,
-    });
-    keys.next().unwrap_or_default()
-}
-
 /// Groups a unit's attributes by the top-level key of its element.
 pub(super) fn split_into_fields(unit: &Unit) -> Vec<Range<usize>> {
     let depth = common_prefix_len(&unit.attributes);

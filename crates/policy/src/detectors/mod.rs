@@ -29,7 +29,6 @@ use std::sync::Arc;
 use cresset_protocol::object::units::Units;
 use thiserror::Error;
 
-use field::last_path_key;
 use repeats::VALUES_MAX;
 
 pub use self::assets::{AssetIndex, Holder, InternalAssetError};
@@ -99,7 +98,7 @@ pub fn refuse_classified(units: &Units) -> Result<(), DetectorError> {
             if let Some(authority) =
                 field::decode_text(attribute).and_then(|text| classified::find_classification_authority(&text))
             {
-                let place = format!("`{}` of a unit of type `{}`", last_path_key(attribute), unit.type_name);
+                let place = format!("`{}` of a unit of type `{}`", attribute.last_key(), unit.type_name);
                 return Err(DetectorError::classified_error(authority, &place));
             }
         }

@@ -4,7 +4,9 @@ use minicbor::{Decode, Encode};
 
 use crate::ids::{ObjectUuid, ObjectVersion};
 use crate::object::marking::{Marking, Tlp};
-pub use crate::object::unit::{Attribute, Path, PathStep, Unit, UnitKind, path_bytes, path_bytes as path_octets};
+pub use crate::object::unit::{
+    Attribute, Path, PathStep, Unit, UnitKind, path_bytes, path_bytes as path_octets, path_keys,
+};
 use crate::object::units::Units;
 
 /// What sort of information an object is, as far as its handling depends on it.

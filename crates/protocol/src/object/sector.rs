@@ -4,7 +4,7 @@
 use minicbor::{Decode, Encode};
 
 use super::schema::{FieldRoles, Schema};
-use super::unit::{Attribute, PathStep, Unit, UnitKind};
+use super::unit::{Attribute, Unit, UnitKind};
 
 /// The sectors of NIS2 (Directive 2022/2555, annexes I and II) as policies name them, and `undersea` for cables and pipelines.
 pub const SECTORS: [&str; 19] = [
@@ -158,7 +158,7 @@ impl Sectors {
                 }
             }
             _ if is_cisa_sector_list(unit) => self.add_list(find_text(unit, "text")),
-            _ => fields.filter(|field| names_sector(last_key(field))).for_each(|name| self.add_by_name(text_of(name))),
+            _ => fields.filter(|field| names_sector(field.last_key())).for_each(|name| self.add_by_name(text_of(name))),
         }
     }
 
@@ -254,20 +254,12 @@ fn is_cisa_sector_list(unit: &Unit) -> bool {
 
 /// The text of the first field with this last key; empty if there is none.
 fn find_text<'u>(unit: &'u Unit, key: &str) -> &'u str {
-    unit.attributes.iter().find(|field| last_key(field) == key).map_or("", text_of)
+    unit.find_field(key).map_or("", text_of)
 }
 
 /// A string without its quotes. It is not unescaped, because only plain words are looked for.
 fn text_of(field: &Attribute) -> &str {
     field.value.trim_matches('"')
-}
-
-fn last_key(field: &Attribute) -> &str {
-    let mut keys = field.path.iter().filter_map(|step| match step {
-        PathStep::Key(key) => Some(key.as_str()),
-        _ => None,
-    });
-    keys.next_back().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -111,10 +111,23 @@ pub struct Attribute {
 }
 
 impl Attribute {
+    /// The innermost key of its path; empty if there is none.
+    pub fn last_key(&self) -> &str {
+        path_keys(&self.path).next_back().unwrap_or_default()
+    }
+
     /// The path without its first `prefix.len()` steps.
     pub(crate) fn path_after_prefix(&self, prefix: &[PathStep]) -> &[PathStep] {
         self.path.get(prefix.len()..).unwrap_or_default()
     }
+}
+
+/// The keys in a path, outermost first.
+pub fn path_keys(path: &[PathStep]) -> impl DoubleEndedIterator<Item = &str> {
+    path.iter().filter_map(|step| match step {
+        PathStep::Key(key) => Some(key.as_str()),
+        _ => None,
+    })
 }
 
 /// The kind of element that a unit represents in its native format.
@@ -155,6 +168,11 @@ pub struct Unit {
 }
 
 impl Unit {
+    /// The first field whose last key is `key`.
+    pub fn find_field(&self, key: &str) -> Option<&Attribute> {
+        self.attributes.iter().find(|field| field.last_key() == key)
+    }
+
     /// The common path prefix of the unit's attributes, excluding the last step.
     pub(crate) fn common_path_prefix(&self) -> &[PathStep] {
         let Some((first, rest)) = self.attributes.split_first() else { return &[] };

@@ -15,7 +15,6 @@ use super::document::OBJECTS;
 use super::units::{CREATOR, CREATOR_PROPERTY, OBJECT_LABEL, PROPERTY, REFERENCE};
 use super::validate::{is_domain_object, is_observable};
 use super::values::PATTERN;
-use crate::values::fields::find_field_by_key;
 use crate::values::json::{is_derived, keys};
 
 pub(super) struct StixSchema;
@@ -24,7 +23,7 @@ impl Schema for StixSchema {
     /// The roles of a field, by where it lies: in a derived unit, in the bundle itself, or in one of its objects.
     fn roles(&self, unit: &Unit, field: &Attribute) -> FieldRoles {
         let outermost = keys(field).next().unwrap_or_default();
-        let last = keys(field).next_back().unwrap_or_default();
+        let last = field.last_key();
         if is_derived(field) {
             return derived_field_roles(last);
         }
@@ -63,16 +62,15 @@ impl Schema for StixSchema {
     }
 
     fn value<'u>(&self, unit: &'u Unit) -> Option<&'u Attribute> {
-        if unit.kind == UnitKind::Attribute { find_field_by_key(unit, "value") } else { None }
+        if unit.kind == UnitKind::Attribute { unit.find_field("value") } else { None }
     }
 
     fn is_deleted(&self, unit: &Unit) -> bool {
-        unit.kind == UnitKind::Attribute
-            && find_field_by_key(unit, "revoked").is_some_and(|field| field.value == "true")
+        unit.kind == UnitKind::Attribute && unit.find_field("revoked").is_some_and(|field| field.value == "true")
     }
 
     fn is_for_detection(&self, unit: &Unit) -> bool {
-        let is_flagged = || find_field_by_key(unit, "to_ids").is_some_and(|field| field.value == "true");
+        let is_flagged = || unit.find_field("to_ids").is_some_and(|field| field.value == "true");
         unit.kind == UnitKind::Attribute && is_flagged() && !self.is_deleted(unit)
     }
 
@@ -135,7 +133,7 @@ fn property_roles(unit: &Unit, property: &str, field: &Attribute) -> FieldRoles 
         "abstract" | "explanation" | "objective" | "goals" | "contents" | "body" => prose,
         "authors" | "contact_information" => FieldRoles::ATTRIBUTION | FieldRoles::PROSE,
         "external_references" => {
-            FieldRoles::ATTRIBUTION | FieldRoles::FREE_TEXT.when(keys(field).next_back() == Some("description"))
+            FieldRoles::ATTRIBUTION | FieldRoles::FREE_TEXT.when(field.last_key() == "description")
         }
 
         "first_seen" | "first_observed" | "start_time" => FieldRoles::TIME | FieldRoles::VOCABULARY,

@@ -43,7 +43,7 @@ pub fn markings_may_state_pap_amber(units: &Units) -> bool {
         }
 
         for field in unit.attributes.iter().filter(|field| field.value.starts_with(DEFINITION_ID_START)) {
-            let ids = if keys(field).next_back() == Some("id") { &mut defined } else { &mut referenced };
+            let ids = if field.last_key() == "id" { &mut defined } else { &mut referenced };
             let id = field.value.trim_matches('"');
             if !ids.contains(id) {
                 ids.insert(id.to_owned());
@@ -68,7 +68,7 @@ pub(super) fn unit_marks_pap_amber(unit: &Unit) -> bool {
 fn field_marks_pap_amber(field: &Attribute) -> bool {
     let stated = if field.value.starts_with(DEFINITION_ID_START) {
         definition::handling_for_id(field.value.trim_matches('"'))
-    } else if keys(field).next_back() == Some("labels") {
+    } else if field.last_key() == "labels" {
         text(field).map(|label| StatedHandling::from_tag(&label))
     } else {
         None
@@ -84,7 +84,7 @@ fn names_pap_amber(definition: &Unit) -> bool {
     let is_about_pap = definition.attributes.iter().any(|field| is_pap(&field.value) || keys(field).any(is_pap));
 
     definition.attributes.iter().any(|field| {
-        let key = keys(field).next_back().unwrap_or_default();
+        let key = field.last_key();
         let text = serde_json::from_str::<String>(&field.value).unwrap_or_default();
         (is_about_pap && text.eq_ignore_ascii_case("amber"))
             || key == "permitted_actions"

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashSet};
 use cresset_protocol::codec::encode;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::{OBJECT_PATHS_BYTES_MAX, UNIT_ATTRIBUTES_MAX};
-use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_bytes};
+use cresset_protocol::object::cti::{Attribute, Path, PathStep, Unit, UnitKind, path_bytes, path_keys};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 use sha2::{Digest, Sha256};
@@ -110,10 +110,7 @@ pub fn is_derived(field: &Attribute) -> bool {
 
 /// The keys in the path of a field, outermost first.
 pub fn keys(field: &Attribute) -> impl DoubleEndedIterator<Item = &str> {
-    field.path.iter().filter_map(|step| match step {
-        PathStep::Key(key) => Some(key.as_str()),
-        _ => None,
-    })
+    path_keys(&field.path)
 }
 
 type SplitRule<'r> = &'r mut dyn FnMut(&[Step<'_>], &Value<'_>) -> Result<Option<UnitSpec>, ParseError>;

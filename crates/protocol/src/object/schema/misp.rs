@@ -4,7 +4,7 @@
 //! specific media type. `cresset-interop` parses and rebuilds MISP documents.
 
 use super::{FieldRoles, Schema, UnitRole, ValueKind, ValueType};
-use crate::object::unit::{Attribute, PathStep, Unit, UnitKind};
+use crate::object::unit::{Attribute, PathStep, Unit, UnitKind, path_keys};
 
 /// The schema of MISP events.
 ///
@@ -91,7 +91,7 @@ impl Schema for MispSchema {
     }
 
     fn value<'u>(&self, unit: &'u Unit) -> Option<&'u Attribute> {
-        if holds_value(unit) { find_field(unit, "value") } else { None }
+        if holds_value(unit) { unit.find_field("value") } else { None }
     }
 
     fn is_deleted(&self, unit: &Unit) -> bool {
@@ -264,21 +264,9 @@ const VOCABULARY_RELATIONS: [&str; 27] = [
     "scheme", "sector", "sectors", "state", "status", "title", "type", "type-of-organization",
 ];
 
-fn path_keys(path: &[PathStep]) -> impl DoubleEndedIterator<Item = &str> {
-    path.iter().filter_map(|step| match step {
-        PathStep::Key(key) => Some(key.as_str()),
-        _ => None,
-    })
-}
-
-/// The first field whose last key is this one.
-fn find_field<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
-    unit.attributes.iter().find(|field| path_keys(&field.path).next_back() == Some(key))
-}
-
 /// The value of field `key` without quotes. It is not unescaped, because it is only compared with plain keywords.
 fn find_field_value<'u>(unit: &'u Unit, key: &str) -> Option<&'u str> {
-    find_field(unit, key).map(|field| field.value.trim_matches('"'))
+    unit.find_field(key).map(|field| field.value.trim_matches('"'))
 }
 
 /// Like [`find_field_value`], but ignores nested fields.
