@@ -295,3 +295,20 @@ async fn a_saved_plan_keeps_the_terms_that_were_stated() {
     publisher.publish(Some(1_001), [plan, document].concat(), query).await.unwrap();
     assert_eq!(hub.recipients(3, "green", plain()).await, "EE,LU");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rest_still_waits_if_an_erasure_removes_the_reason_for_the_second_person() {
+    let hub = Bench::start().await;
+    hub.publish(1, &["green"], plain()).await;
+    hub.adopt("[[limit]]\nid = 'amber'\nat_least = 'amber'\nsecond_person = true\n");
+    hub.publish(2, &["green", "amber"], to("EE")).await;
+
+    let publisher = &hub.0.services.publisher;
+    let old = publisher.review().list_waiting().unwrap().remove(0);
+    let rest = json!({ "uuid": EVENT, "timestamp": "200", "info": "Beacons", "Tag": [{ "name": "tlp:green" }] });
+    cresset_tasks::block_in_place(|| publisher.replace_waiting_document(&old, rest.to_string().into_bytes())).unwrap();
+
+    let [(number, waiting)] = &publisher.review().list_waiting().unwrap()[..] else { panic!("the rest is lost") };
+    assert_ne!(*number, old.0);
+    assert_eq!(waiting.cause_names(), ["second-person:amber"]);
+}
