@@ -97,6 +97,19 @@ async fn one_answer_settles_what_the_person_sees_of_a_group_up_to_its_number() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_result_of_an_import_counts_objects_that_fare_alike() {
+    let bench = Bench::start().await;
+    let person = bench.person(&[Publishes]).await;
+    let file = [(1, "green"), (2, "green"), (3, ""), (4, ""), (5, "")].map(|(number, tlp)| event(number, tlp, &[""]));
+    let plan = person.submit("/release", &[("text", &file.join("\n"))]).await;
+
+    let result = person.follow(&plan, &[("action", "release")]).await;
+    for expected in ["Released 2 of 5 objects", "2 objects: It goes to", "3 objects: Nothing has left this hub"] {
+        assert!(result.contains(expected), "{expected}: {result}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_failure_does_not_stop_a_group() {
     let bench = Bench::start().await;
     let person = bench.person(&[Publishes]).await;

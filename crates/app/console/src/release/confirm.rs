@@ -1,5 +1,6 @@
 //! The buttons of a plan's page, and where they lead.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cresset_hub::access::Reader;
@@ -113,15 +114,24 @@ fn describe_release(reader: &Reader<'_>, objects: &[PublishedObject]) -> Notice 
         _ => format!("Released {released} of {}", format_count_with_noun(objects.len(), "object")),
     };
 
-    let mut lines = Vec::new();
+    // An import of hundreds has only a few different results.
+    let mut by_result = BTreeMap::<Vec<String>, Vec<&PublishedObject>>::new();
     for object in objects {
-        let sentences = describe_object(object);
+        by_result.entry(describe_object(object)).or_default().push(object);
+    }
+
+    let mut lines = Vec::new();
+    for (sentences, alike) in by_result {
         if objects.len() == 1 {
             lines.extend(sentences);
-        } else {
-            let name = find_path_and_title(reader, object).map_or_else(|| object.uuid.clone(), |(_, title)| title);
-            lines.push(format!("{name}: {}", sentences.join(" ")));
+            continue;
         }
+
+        let name = match alike[..] {
+            [object] => find_path_and_title(reader, object).map_or_else(|| object.uuid.clone(), |(_, title)| title),
+            _ => format_count_with_noun(alike.len(), "object"),
+        };
+        lines.push(format!("{name}: {}", sentences.join(" ")));
     }
 
     let is_warning =
