@@ -50,7 +50,9 @@ impl Store {
             return Ok(false);
         }
 
-        self.destroy_contacts_data_key(hub, stored.as_ref())?;
+        if let Some(stored) = &stored {
+            self.destroy_contacts_data_key(hub, stored)?;
+        }
         let context = encryption_context(hub);
         let sealed = self.keys.data_keys()?.encrypt(&[(context.as_slice(), card)])?;
         let (id, ciphertext) = sealed.into_iter().next().ok_or(StoreError::Inconsistent { what: "contact" })?;
@@ -84,7 +86,7 @@ impl Store {
         if stored.data_key.is_none() {
             return Ok(());
         }
-        self.destroy_contacts_data_key(hub, Some(&stored))?;
+        self.destroy_contacts_data_key(hub, &stored)?;
         self.write_and_compact_contacts(
             hub,
             &ContactsRow { issued: stored.issued, data_key: None, ciphertext: Vec::new() },
@@ -96,13 +98,11 @@ impl Store {
         self.keys.data_keys()?.decrypt_own(id, &encryption_context(hub), &stored.ciphertext)
     }
 
-    fn destroy_contacts_data_key(&self, hub: &HubId, stored: Option<&ContactsRow>) -> Result<()> {
-        match stored.and_then(|stored| stored.data_key.map(|id| (id, stored))) {
-            Some((id, stored)) if self.decrypt_contacts(hub, stored)?.is_some() => {
-                self.keys.data_keys()?.destroy(&[id])
-            }
-            _ => Ok(()),
+    fn destroy_contacts_data_key(&self, hub: &HubId, stored: &ContactsRow) -> Result<()> {
+        if self.decrypt_contacts(hub, stored)?.is_some() {
+            self.keys.data_keys()?.destroy(stored.data_key.as_slice())?;
         }
+        Ok(())
     }
 
     fn write_and_compact_contacts(&self, hub: &HubId, row: &ContactsRow) -> Result<()> {

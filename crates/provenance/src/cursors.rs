@@ -95,18 +95,21 @@ impl Cursors {
         commit: fn(Batch<'_>) -> Result<()>,
     ) -> Result<()> {
         let mut batch = self.db.new_batch();
-        let mut names = Vec::new();
+        let changes = Vec::from_iter(changes);
+        self.put_changes(&mut batch, &changes)?;
+        commit(batch)?;
+        changes.iter().for_each(|(name, _)| self.notify_observer(name));
+        Ok(())
+    }
+
+    /// Writes each cursor that has a value, and deletes the others.
+    pub(crate) fn put_changes(&self, batch: &mut Batch<'_>, changes: &[(String, Option<Vec<u8>>)]) -> Result<()> {
         for (name, value) in changes {
             match value {
-                Some(value) => {
-                    batch.put(Cf::Cursor, &name, self.keys.encrypt_row_if_private(Cf::Cursor, &name, &value)?)
-                }
-                None => batch.delete(Cf::Cursor, &name),
+                Some(value) => batch.put(Cf::Cursor, name, self.keys.encrypt_row_if_private(Cf::Cursor, name, value)?),
+                None => batch.delete(Cf::Cursor, name),
             }
-            names.push(name);
         }
-        commit(batch)?;
-        names.iter().for_each(|name| self.notify_observer(name));
         Ok(())
     }
 }

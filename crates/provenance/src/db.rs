@@ -370,6 +370,11 @@ impl Db {
         }
     }
 
+    /// Counts the rows whose key starts with `prefix`, up to `limit`.
+    pub(crate) fn count(&self, cf: Cf, prefix: &[u8], limit: usize) -> Result<u64> {
+        self.scan(cf, prefix, None).take(limit).map(|row| row.map(|_| 1u64)).sum()
+    }
+
     pub(crate) fn last_key(&self, cf: Cf, prefix: &[u8]) -> Result<Option<Box<[u8]>>> {
         Ok(self.scan_back(cf, prefix, None).next().transpose()?.map(|(key, _)| key))
     }

@@ -232,7 +232,7 @@ impl Envelopes {
     /// Adds an erasure to `batch`. Returns whether bytes were stored, which remain on disk until a compaction.
     pub(crate) fn stage_envelope_erasure(&self, batch: &mut Batch<'_>, header: &HeaderDigest) -> Result<bool> {
         if let Some(expires) = self.status(header)?.and_then(|status| status.expires) {
-            batch.delete(Cf::EnvelopeExpiry, Key::from_number(expires.0).append(header.as_bytes()));
+            batch.delete(Cf::EnvelopeExpiry, expiry_key(expires, header.as_bytes()));
         }
         batch.delete_stored_bytes(Cf::Envelope, header)?;
         let status = EnvelopeStatus { holding: EnvelopeRetention::Erased, len: 0, expires: None };
@@ -305,7 +305,19 @@ impl Envelopes {
             {
                 continue;
             }
-            put_relayed_envelope(batch, envelope, &mut derived)?;
+
+            // An envelope with a source is derived from its object on demand, so its bytes are not stored.
+            let RelayedEnvelope { digest, expires, bytes, source } = envelope;
+            if source.is_some() {
+                derived.add(&digest, expires);
+            } else {
+                batch.put_stored_bytes(Cf::Envelope, digest, &bytes)?;
+                batch.put(Cf::EnvelopeExpiry, expiry_key(expires, digest.as_bytes()), bytes.len().to_be_bytes());
+            }
+
+            let status =
+                StatusRow { holding: EnvelopeRetention::Foreign, len: bytes.len(), expires: Some(expires), source };
+            batch.put_row(Cf::EnvelopeMeta, digest, &status);
         }
 
         derived.write_row(batch);
@@ -476,7 +488,7 @@ impl Envelopes {
 /// Deletes an envelope with its status and its entry in the expiry index.
 pub(crate) fn delete_envelope(batch: &mut Batch<'_>, header: &[u8], expires: Option<UnixSeconds>) -> Result<()> {
     if let Some(expires) = expires {
-        batch.delete(Cf::EnvelopeExpiry, Key::from_number(expires.0).append(header));
+        batch.delete(Cf::EnvelopeExpiry, expiry_key(expires, header));
     }
     batch.delete(Cf::EnvelopeMeta, header);
     batch.delete_stored_bytes(Cf::Envelope, header)
@@ -516,33 +528,8 @@ impl DerivedExpiry {
     }
 }
 
-/// Adds one envelope and its status to `batch`, and schedules its expiry.
-fn put_relayed_envelope(batch: &mut Batch<'_>, envelope: RelayedEnvelope, derived: &mut DerivedExpiry) -> Result<()> {
-    let RelayedEnvelope { digest, expires, bytes, source } = envelope;
-
-    // An envelope with a source is derived from its object on demand, so its bytes are not stored.
-    if source.is_some() {
-        derived.add(&digest, expires);
-    } else {
-        put_envelope_with_expiry(batch, digest, &bytes, expires)?;
-    }
-
-    let status = StatusRow { holding: EnvelopeRetention::Foreign, len: bytes.len(), expires: Some(expires), source };
-    batch.put_row(Cf::EnvelopeMeta, digest, &status);
-    Ok(())
-}
-
-/// Stores an envelope's bytes, and the row that schedules their deletion.
-fn put_envelope_with_expiry(
-    batch: &mut Batch<'_>,
-    digest: HeaderDigest,
-    bytes: &StoredBytes,
-    expires: UnixSeconds,
-) -> Result<()> {
-    batch.put_stored_bytes(Cf::Envelope, digest, bytes)?;
-    let key = Key::from_number(expires.0).append(digest.as_bytes());
-    batch.put(Cf::EnvelopeExpiry, key, bytes.len().to_be_bytes());
-    Ok(())
+fn expiry_key(expires: UnixSeconds, digest: &[u8]) -> Key {
+    Key::from_number(expires.0).append(digest)
 }
 
 fn parse_expiry_key(key: &[u8]) -> Result<(UnixSeconds, &[u8])> {

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash};
 use cresset_protocol::log::record::Opening;
 
-use crate::db::{Batch, decode_row};
-use crate::envelopes::delete_envelope;
-use crate::envelopes::{EnvelopeRetention, StatusRow};
+use crate::db::decode_row;
+use crate::envelopes::{EnvelopeRetention, StatusRow, delete_envelope};
 use crate::erasure::DataKeyId;
 use crate::error::Result;
 use crate::queues::statements;
@@ -56,8 +55,7 @@ impl Store {
             *counts.objects.entry(row?.1.origin).or_default() += 1;
         }
         for status in self.db.scan_rows::<StatusRow>(Cf::EnvelopeMeta, &[], None) {
-            let status = status?;
-            match status.holding {
+            match status?.holding {
                 EnvelopeRetention::Foreign => counts.envelopes += 1,
                 EnvelopeRetention::Kept => counts.backups += 1,
                 EnvelopeRetention::Own | EnvelopeRetention::Erased => {}
@@ -92,12 +90,7 @@ impl Store {
             destroyed += self.destroy_objects_and_queue_receipts(decisions)?;
         }
 
-        self.purge_deleted_object_rows();
-        Ok(destroyed)
-    }
-
-    /// Rewrites the database's files, which still hold the deleted rows of objects.
-    fn purge_deleted_object_rows(&self) {
+        // The database's files still hold the deleted rows.
         for cf in [Cf::Object, Cf::Payload, Cf::Chunk] {
             self.db.compact(cf, &[]);
         }
@@ -105,13 +98,10 @@ impl Store {
         for cf in [Cf::Summary, Cf::Index] {
             self.db.rewrite_files(cf);
         }
+        Ok(destroyed)
     }
 
-    /// Destroys or keeps each object of other hubs as decided, when this hub leaves the consortium. Returns the
-    /// number destroyed.
-    ///
-    /// A decision comes with a receipt, our statement of what we did with the object. Receipts are queued for our
-    /// log.
+    /// Applies the decisions, and returns the number of objects destroyed.
     fn destroy_objects_and_queue_receipts(&self, decisions: Vec<ObjectDecision>) -> Result<u64> {
         let _commit = self.db.lock_commit();
 
@@ -170,7 +160,7 @@ impl Store {
             self.delete_audience_keys_and_inbox(&log.id)?;
             self.destroy_private_openings(&log.id, &kept_leaves)?;
         }
-        self.visit_rows_in_write_batches(Cf::EnvelopeMeta, delete_envelope_if_foreign)?;
+        self.delete_foreign_envelopes()?;
 
         // This hub's own cases have documents, which nothing could find or erase once their entries are gone.
         let mut reviews = Vec::new();
@@ -223,32 +213,23 @@ impl Store {
         }
     }
 
-    fn visit_rows_in_write_batches(
-        &self,
-        cf: Cf,
-        mut delete: impl FnMut(&mut Batch<'_>, &[u8], &[u8]) -> Result<()>,
-    ) -> Result<()> {
+    /// Deletes the envelopes that are relayed, and the backups of other hubs.
+    fn delete_foreign_envelopes(&self) -> Result<()> {
         let _commit = self.db.lock_commit();
-        let mut rows = self.db.scan(cf, &[], None).peekable();
+        let mut rows = self.db.scan(Cf::EnvelopeMeta, &[], None).peekable();
         while rows.peek().is_some() {
             let mut batch = self.db.new_batch();
             for row in rows.by_ref().take(ROWS_PER_BATCH) {
                 let (key, value) = row?;
-                delete(&mut batch, &key, &value)?;
+                let status: StatusRow = decode_row(Cf::EnvelopeMeta, &value)?;
+                if matches!(status.holding, EnvelopeRetention::Foreign | EnvelopeRetention::Kept) {
+                    delete_envelope(&mut batch, &key, status.expires)?;
+                }
             }
             batch.commit()?;
         }
         Ok(())
     }
-}
-
-/// Deletes an envelope if its status row shows that it is relayed, or is a backup of another hub.
-fn delete_envelope_if_foreign(batch: &mut Batch<'_>, key: &[u8], status_row: &[u8]) -> Result<()> {
-    let status: StatusRow = decode_row(Cf::EnvelopeMeta, status_row)?;
-    if matches!(status.holding, EnvelopeRetention::Foreign | EnvelopeRetention::Kept) {
-        delete_envelope(batch, key, status.expires)?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -9,14 +9,14 @@ use std::sync::{Arc, OnceLock};
 
 use cresset_protocol::ids::{AudienceId, GrantSerial, LogId, SECONDS_PER_DAY, UnixSeconds};
 use minicbor::{Decode, Encode};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 use crate::db::{Batch, Db, decode_row};
 use crate::erasure::{DataKeyId, DataKeys, KEK, segments};
 use crate::error::{Result, StoreError};
 use crate::record::EncryptedItem;
-use crate::schema::{Cf, Key};
+use crate::schema::Cf;
 
 /// How long a hub encrypts under one audience key at most, in seconds.
 pub const AUDIENCE_LIFE_S: u64 = SECONDS_PER_DAY;
@@ -127,14 +127,6 @@ impl Keys {
         self.db.write(|batch| batch.put_row(Cf::AudienceKey, &key, &row))
     }
 
-    /// Destroys an audience key.
-    pub fn destroy_audience_key(&self, log: &LogId, audience: &AudienceId) -> Result<()> {
-        let key = audience_row_key(log, audience);
-        self.db.write(|batch| batch.delete(Cf::AudienceKey, &key))?;
-        self.db.compact(Cf::AudienceKey, &key);
-        Ok(())
-    }
-
     pub(crate) fn data_keys(&self) -> Result<&DataKeys> {
         self.data_keys.get().ok_or_else(|| StoreError::DataKeys { path: self.db.path().to_owned() })
     }
@@ -142,8 +134,8 @@ impl Keys {
     /// Updates the set of undecryptable items from the outcome of a read.
     pub(crate) fn record_read_outcome<T>(&self, item: EncryptedItem, outcome: &Result<T>) {
         match outcome {
-            Ok(_) | Err(StoreError::Erased) => drop(self.lock_unreadable_items().remove(&item)),
-            Err(error) if error.is_of_one_payload() => drop(self.lock_unreadable_items().insert(item)),
+            Ok(_) | Err(StoreError::Erased) => drop(self.unreadable.lock().remove(&item)),
+            Err(error) if error.is_of_one_payload() => drop(self.unreadable.lock().insert(item)),
             Err(_) => {}
         }
     }
@@ -155,10 +147,6 @@ impl Keys {
             Some(dir) if !dir.join(KEK).is_file() => Err(StoreError::DataKeys { path: dir.clone() }),
             Some(dir) => segments::read_slot(dir, id).map(drop),
         }
-    }
-
-    pub(crate) fn lock_unreadable_items(&self) -> MutexGuard<'_, BTreeSet<EncryptedItem>> {
-        self.unreadable.lock()
     }
 
     /// Takes deleted and replaced private rows out of the table files, and everything deleted out of the write-ahead log. Their key
@@ -201,7 +189,7 @@ impl Keys {
 }
 
 pub(crate) fn audience_row_key(log: &LogId, audience: &AudienceId) -> Vec<u8> {
-    Key::from_bytes(log.as_bytes()).append(audience.as_bytes()).as_ref().to_vec()
+    [log.as_bytes().as_slice(), audience.as_bytes()].concat()
 }
 
 /// The column families and key prefixes of encrypted rows.

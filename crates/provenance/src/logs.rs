@@ -154,7 +154,9 @@ impl Logs {
         let edges = self.put_entries(&mut batch, number, first, &rows)?;
 
         // An owner ends a log for good with a CLOSE entry.
-        self.check_nothing_follows_close(id, entries)?;
+        if self.is_closed(id)? || entries.iter().rev().skip(1).any(|entry| entry.leaf.kind == LeafKind::Close) {
+            return Err(StoreError::Closed);
+        }
 
         // While we catch up, the head may be ahead of our entries. Its root can be checked only at the same size.
         if let Some(head) = head {
@@ -172,14 +174,6 @@ impl Logs {
         let size = edges.size();
         self.cache_edge_tiles(number, edges);
         Ok(size)
-    }
-
-    /// Fails if one of `entries` would follow a CLOSE leaf, whether that is stored or among them.
-    fn check_nothing_follows_close(&self, id: &LogId, entries: &[Entry]) -> Result<()> {
-        if self.is_closed(id)? || entries.iter().rev().skip(1).any(|entry| entry.leaf.kind == LeafKind::Close) {
-            return Err(StoreError::Closed);
-        }
-        Ok(())
     }
 
     /// Whether the last stored leaf is CLOSE. Returns `false` while that leaf is lost and being fetched again.
@@ -304,13 +298,13 @@ impl Logs {
     /// Erases a leaf's opening and audit part, and compacts their files. The caller first checks that the leaf's kind may be
     /// erased, and appends the ERASE leaf.
     pub fn erase_opening(&self, log: &LogId, index: LeafIndex) -> Result<()> {
-        let number = self.log_number(log)?;
-        let mut batch = self.db.new_batch();
-        batch.delete(Cf::Opening, Key::from_leaf(number, index));
-        batch.delete(Cf::Audit, Key::from_leaf(number, index));
-        batch.commit()?;
-        self.db.compact(Cf::Opening, Key::from_leaf(number, index).as_ref());
-        self.db.compact(Cf::Audit, Key::from_leaf(number, index).as_ref());
+        let key = Key::from_leaf(self.log_number(log)?, index);
+        self.db.write(|batch| {
+            batch.delete(Cf::Opening, &key);
+            batch.delete(Cf::Audit, &key);
+        })?;
+        self.db.compact(Cf::Opening, key.as_ref());
+        self.db.compact(Cf::Audit, key.as_ref());
         Ok(())
     }
 
@@ -394,27 +388,17 @@ impl Logs {
         }
 
         let hashes: Vec<NodeHash> = entries.iter().map(|entry| entry.leaf.hash()).collect();
-        Self::put_indexes_and_openings(batch, number, first.0, entries, &hashes);
+        for ((index, entry), hash) in (first.0..).zip(entries).zip(&hashes) {
+            let header = entry.header.as_ref().map(|_| entry.leaf.binding.as_bytes().as_slice());
+            Self::put_indexes(batch, number, LeafIndex(index), hash, header);
+            if let Some(opening) = &entry.opening {
+                batch.put_row(Cf::Opening, Key::from_leaf(number, LeafIndex(index)), opening);
+            }
+        }
+
         self.append_leaf_rows(batch, number, first.0, entries)?;
         edges.append_and_put_tiles(batch, number, hashes.into_iter());
         Ok(edges)
-    }
-
-    /// Puts the index rows and public openings of consecutive leaves into the batch.
-    fn put_indexes_and_openings(
-        batch: &mut Batch<'_>,
-        log: LogNumber,
-        first: u64,
-        entries: &[&Entry],
-        hashes: &[NodeHash],
-    ) {
-        for ((index, entry), hash) in (first..).zip(entries).zip(hashes) {
-            let header = entry.header.as_ref().map(|_| entry.leaf.binding.as_bytes().as_slice());
-            Self::put_indexes(batch, log, LeafIndex(index), hash, header);
-            if let Some(opening) = &entry.opening {
-                batch.put_row(Cf::Opening, Key::from_leaf(log, LeafIndex(index)), opening);
-            }
-        }
     }
 
     fn put_head_if_newer(

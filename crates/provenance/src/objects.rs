@@ -59,12 +59,16 @@ impl Objects {
     pub fn objects_since(&self, from: UnixSeconds, limit: usize) -> Result<Vec<ObjectRecord>> {
         let start = Key::from_number(from.0);
         let rows = self.db.scan(Cf::ObjectByTime, &[], Some(start.as_ref())).take(limit);
-        rows.map(|row| self.read_record(row?.0.get(8..).unwrap_or_default())).collect()
+        rows.map(|row| {
+            let record = self.db.get_row(Cf::Object, row?.0.get(8..).unwrap_or_default())?;
+            self.add_details_and_fork_status(record.ok_or(StoreError::Inconsistent { what: "object index" })?)
+        })
+        .collect()
     }
 
     /// Counts stored versions, up to `limit`.
     pub fn object_count(&self, limit: usize) -> Result<u64> {
-        self.db.scan(Cf::ObjectByTime, &[], None).take(limit).map(|row| row.map(|_| 1u64)).sum()
+        self.db.count(Cf::ObjectByTime, &[], limit)
     }
 
     /// Records by uuid, version and log, from a uuid on.
@@ -181,11 +185,6 @@ impl Objects {
         let entry = StoredEntry::read(&self.db, &key)?;
         delete_record_and_derived_rows(batch, &key, &record)?;
         Ok(Some(EncryptedObject { record, ciphertext, entry }))
-    }
-
-    fn read_record(&self, key: &[u8]) -> Result<ObjectRecord> {
-        let record = self.db.get_row(Cf::Object, key)?.ok_or(StoreError::Inconsistent { what: "object index" })?;
-        self.add_details_and_fork_status(record)
     }
 
     /// A record with its title and values decrypted, where that is possible.

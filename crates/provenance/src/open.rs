@@ -20,7 +20,7 @@ impl Store {
     /// [`StoreError::Locked`], [`StoreError::NewerSchema`], [`StoreError::Damaged`], [`StoreError::DiskFull`] or others.
     pub fn create(path: &Path, options: &StoreOptions) -> Result<Self> {
         std::fs::create_dir_all(path).map_err(StoreError::from_io(path))?;
-        Self::lock_and_open(path, options)
+        Self::open_and_remove_leftovers(path, options, StoreLock::acquire(path)?)
     }
 
     /// Opens an existing database.
@@ -32,10 +32,6 @@ impl Store {
         if !path.join("CURRENT").is_file() {
             return Err(StoreError::Absent { path: path.to_owned() });
         }
-        Self::lock_and_open(path, options)
-    }
-
-    fn lock_and_open(path: &Path, options: &StoreOptions) -> Result<Self> {
         Self::open_and_remove_leftovers(path, options, StoreLock::acquire(path)?)
     }
 
@@ -118,7 +114,7 @@ impl Store {
     /// Reports the writer's commits to this store's listeners, as if they had been made here.
     fn forward_replica_changes_to_listeners(&self, replica: &Replica) {
         let weak_db = Arc::downgrade(&self.db);
-        let sightings = Arc::clone(&self.sightings.sighting_changes);
+        let sightings = Arc::clone(&self.sightings.changes);
         replica.on_change(move |changes| {
             let mut recent = sightings.lock();
             match &changes.sighted {

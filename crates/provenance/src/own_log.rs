@@ -91,6 +91,10 @@ pub(crate) struct DurableAppend {
 }
 
 impl DurableAppend {
+    pub(crate) fn pieces(&self) -> impl Iterator<Item = &PiecesRef> {
+        self.leaves.iter().flat_map(PreparedLeaf::pieces)
+    }
+
     pub(crate) fn lane(&self) -> Lane {
         match self.urgent {
             true => Lane::Urgent,
@@ -275,7 +279,7 @@ impl Store {
         let mut batch = self.db.new_batch();
         let number = reserve_number(&mut batch, "intake")?;
         batch.put_row(Cf::Intake, Key::from_number(number), intake);
-        intake.leaves.iter().flat_map(PreparedLeaf::pieces).for_each(|pieces| batch.retain_pieces(pieces));
+        intake.pieces().for_each(|pieces| batch.retain_pieces(pieces));
         for key in intake.leaves.iter().filter_map(|leaf| leaf.publish_key) {
             batch.put_row(Cf::PublishKey, key.0, &PublishState::QUEUED);
         }

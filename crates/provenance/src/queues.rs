@@ -20,7 +20,7 @@ use crate::error::{Result, StoreError};
 use crate::keys::Keys;
 use crate::logs::{Logs, inbox};
 use crate::objects::{NewPayload, Objects, PayloadReader, PayloadWriter, put_status};
-use crate::record::{EncryptedItem, ObjectRecord, ObjectRef, ObjectStatus};
+use crate::record::{EncryptedItem, ObjectRef, ObjectStatus};
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 
 pub use crate::logs::inbox::{InboxEntry, InboxWaitReason};
@@ -119,7 +119,7 @@ impl Queues {
 
     /// Deliveries to one hub, oldest first, at most `limit`.
     pub fn deliveries_to(&self, hub: &HubId, limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
-        self.read_outbox(hub.as_bytes(), limit)
+        self.read_outbox(hub.as_bytes(), None, limit)
     }
 
     /// Like [`Self::deliveries_to`], from the number `first` on.
@@ -129,19 +129,17 @@ impl Queues {
         first: QueueNumber,
         limit: usize,
     ) -> Result<Vec<(QueueNumber, Delivery)>> {
-        let start = outbox_key(hub, first.0);
-        let rows = self.db.scan(Cf::Outbox, hub.as_bytes(), Some(start.as_ref())).take(limit);
-        rows.map(|row| decode_row_with_key_number(Cf::Outbox, row?, QueueNumber)).collect()
+        self.read_outbox(hub.as_bytes(), Some(outbox_key(hub, first.0).as_ref()), limit)
     }
 
     /// Counts up to `limit` deliveries, without keeping them in memory.
     pub fn delivery_count(&self, limit: usize) -> Result<u64> {
-        self.db.scan(Cf::Outbox, &[], None).take(limit).map(|row| row.map(|_| 1u64)).sum()
+        self.db.count(Cf::Outbox, &[], limit)
     }
 
     /// All deliveries, by hub, at most `limit`.
     pub fn deliveries(&self, limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
-        self.read_outbox(&[], limit)
+        self.read_outbox(&[], None, limit)
     }
 
     /// Updates a delivery after an attempt.
@@ -167,8 +165,8 @@ impl Queues {
         batch.commit()
     }
 
-    fn read_outbox(&self, prefix: &[u8], limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
-        let rows = self.db.scan(Cf::Outbox, prefix, None).take(limit);
+    fn read_outbox(&self, prefix: &[u8], from: Option<&[u8]>, limit: usize) -> Result<Vec<(QueueNumber, Delivery)>> {
+        let rows = self.db.scan(Cf::Outbox, prefix, from).take(limit);
         rows.map(|row| decode_row_with_key_number(Cf::Outbox, row?, QueueNumber)).collect()
     }
 
@@ -230,8 +228,7 @@ impl Queues {
 
     /// Counts the entries of a queue, up to `limit`.
     pub fn count(&self, queue: Queue, limit: usize) -> Result<usize> {
-        let rows = self.db.scan(queue.family(), &[], None);
-        rows.take(limit).try_fold(0, |count, row| row.map(|_| count + 1))
+        Ok(self.db.count(queue.family(), &[], limit)? as usize)
     }
 
     pub fn entry(&self, queue: Queue, number: QueueNumber) -> Result<Option<Vec<u8>>> {
@@ -340,18 +337,13 @@ impl Queues {
         let _commit = self.db.lock_commit();
         let mut batch = self.db.new_batch();
         if ruling == HeldObjectDecision::Admit {
-            self.mark_object_admitted(&mut batch, object)?;
+            let stored = self.objects.catalog.read_stored_record(object)?;
+            let (key, record) = stored.ok_or(StoreError::Inconsistent { what: "review" })?;
+            put_status(&mut batch, &key, record, ObjectStatus::Admitted)?;
         }
         statements::enqueue_statements(&mut batch, vec![statement.to_vec()])?;
         batch.delete(Cf::Review, Key::from_number(number.0));
         batch.commit()
-    }
-
-    fn mark_object_admitted(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
-        let key = self.logs.object_key(object)?;
-        let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
-        let record = record.ok_or(StoreError::Inconsistent { what: "review" })?;
-        put_status(batch, &key, record, ObjectStatus::Admitted)
     }
 
     /// Returns a writer for a document, which is temporary until it is passed to [`Queues::enqueue`].

@@ -15,7 +15,7 @@ use crate::logs::inbox::{self, InboxEntry};
 use crate::objects::{EncryptedObject, NewObject, put_objects};
 use crate::queues::statements;
 use crate::record::ObjectStatus;
-use crate::schema::{Cf, Key, LogNumber};
+use crate::schema::{Cf, Key};
 use crate::store::Store;
 
 /// The result of processing one leaf of another hub.
@@ -112,8 +112,7 @@ impl Store {
     fn commit_and_destroy_envelopes(&self, mut batch: Batch<'_>, destroyed: &BTreeSet<HeaderDigest>) -> Result<()> {
         let mut to_compact = Vec::new();
         for digest in destroyed {
-            let had_bytes = self.envelopes.stage_envelope_erasure(&mut batch, digest)?;
-            if had_bytes {
+            if self.envelopes.stage_envelope_erasure(&mut batch, digest)? {
                 to_compact.push(digest);
             }
         }
@@ -141,7 +140,16 @@ impl Store {
         let mut inbox_states = BTreeMap::new();
         for reception in receptions {
             let log = self.logs.log_number(&reception.log)?;
-            self.put_key_opening_and_review(batch, log, reception)?;
+            if let Some(key) = &reception.audience_key {
+                self.keys.put_audience_key_row(batch, &reception.log, &key.audience, &key.secret, key.info)?;
+            }
+            if let Some(opening) = &reception.opening {
+                batch.put_row(Cf::Opening, Key::from_leaf(log, reception.index), opening);
+            }
+            if let Some(review) = &reception.review {
+                let key = Key::from_number(reserve_number(batch, "review")?);
+                batch.put(Cf::Review, &key, self.keys.encrypt_row_if_private(Cf::Review, &key, review)?);
+            }
             inbox_states.insert((log, reception.index), reception.awaits);
         }
 
@@ -197,25 +205,5 @@ impl Store {
             return Ok(None);
         }
         Ok(object.payload.take_envelope_key().map(|key| EnvelopeSourceLeaf { log, index, key }))
-    }
-
-    fn put_key_opening_and_review(
-        &self,
-        batch: &mut Batch<'_>,
-        log: LogNumber,
-        reception: &ProcessedLeaf,
-    ) -> Result<()> {
-        let leaf = Key::from_leaf(log, reception.index);
-        if let Some(key) = &reception.audience_key {
-            self.keys.put_audience_key_row(batch, &reception.log, &key.audience, &key.secret, key.info)?;
-        }
-        if let Some(opening) = &reception.opening {
-            batch.put_row(Cf::Opening, &leaf, opening);
-        }
-        if let Some(review) = &reception.review {
-            let key = Key::from_number(reserve_number(batch, "review")?);
-            batch.put(Cf::Review, &key, self.keys.encrypt_row_if_private(Cf::Review, &key, review)?);
-        }
-        Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::db::{Batch, Db};
 use crate::error::{Result, StoreError};
@@ -75,7 +75,7 @@ impl NewSighting {
 /// Sightings, by event and reporter.
 pub struct Sightings {
     pub(crate) db: Arc<Db>,
-    pub(crate) sighting_changes: Arc<Mutex<RecentChanges>>,
+    pub(crate) changes: Arc<Mutex<RecentChanges>>,
 }
 
 impl Sightings {
@@ -112,7 +112,7 @@ impl Sightings {
         // Commit first, and then tell readers which events have changed.
         if !added.is_empty() {
             batch.commit()?;
-            let mut recent = self.lock_recent_changes();
+            let mut recent = self.changes.lock();
             for (event, _) in keys_by_reporter.keys() {
                 recent.record_event_change(*event);
             }
@@ -176,7 +176,7 @@ impl Sightings {
             place.iter().for_each(|place| delete_sighting_rows(batch, place));
             batch.put(Cf::Sighting, RowKind::due_sighting_row_key(name), []);
         })?;
-        self.lock_recent_changes().record_event_change(name.event);
+        self.changes.lock().record_event_change(name.event);
         Ok(())
     }
 
@@ -201,7 +201,7 @@ impl Sightings {
         if found {
             batch.commit()?;
             drop(commit);
-            self.lock_recent_changes().record_event_change(*event);
+            self.changes.lock().record_event_change(*event);
             self.db.compact(Cf::Sighting, prefix.as_ref());
         }
         Ok(found)
@@ -210,7 +210,7 @@ impl Sightings {
     /// Deletes all sightings.
     pub fn remove_sightings(&self) -> Result<()> {
         self.db.write(|batch| batch.delete_prefix(Cf::Sighting, []))?;
-        self.lock_recent_changes().mark_all_events_changed();
+        self.changes.lock().mark_all_events_changed();
         self.db.compact(Cf::Sighting, &[]);
         Ok(())
     }
@@ -235,16 +235,12 @@ impl Sightings {
 
     /// A position for [`Sightings::sightings_changed_since`], valid until the store is closed.
     pub fn sightings_position(&self) -> u64 {
-        self.lock_recent_changes().position()
+        self.changes.lock().end
     }
 
     /// The events whose sightings changed after a position. `None` if there were too many changes to remember.
     pub fn sightings_changed_since(&self, position: u64) -> Option<Vec<ObjectUuid>> {
-        self.lock_recent_changes().events_changed_since(position)
-    }
-
-    fn lock_recent_changes(&self) -> MutexGuard<'_, RecentChanges> {
-        self.sighting_changes.lock()
+        self.changes.lock().events_changed_since(position)
     }
 }
 
@@ -302,10 +298,6 @@ pub(crate) struct RecentChanges {
 }
 
 impl RecentChanges {
-    fn position(&self) -> u64 {
-        self.end
-    }
-
     pub(crate) fn record_event_change(&mut self, event: ObjectUuid) {
         if self.events.len() == CHANGES_MAX {
             self.events.pop_front();
@@ -408,10 +400,10 @@ mod tests {
             [0, 1].map(|position| changes.events_changed_since(position).map(|all| all.len())),
             [None, Some(CHANGES_MAX)]
         );
-        let before = changes.position();
+        let before = changes.end;
         changes.mark_all_events_changed();
         assert_eq!(
-            (changes.events_changed_since(before), changes.events_changed_since(changes.position())),
+            (changes.events_changed_since(before), changes.events_changed_since(changes.end)),
             (None, Some(Vec::new()))
         );
     }

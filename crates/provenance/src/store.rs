@@ -92,7 +92,7 @@ impl Store {
             envelopes: Arc::new(Envelopes { db: db.clone(), logs: logs.clone(), keys: keys.clone() }),
             cursors: Arc::new(Cursors { db: db.clone(), keys: keys.clone(), observer: OnceLock::new() }),
             queues: Arc::new(queues),
-            sightings: Arc::new(Sightings { db: db.clone(), sighting_changes: Arc::default() }),
+            sightings: Arc::new(Sightings { db: db.clone(), changes: Arc::default() }),
             policies: Arc::new(Policies { db: db.clone() }),
             logs,
             keys,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::db::{PiecesId, PiecesRef, decode_row, split_large_value_key};
 use crate::error::Result;
-use crate::own_log::{DurableAppend, PreparedLeaf};
+use crate::own_log::DurableAppend;
 use crate::schema::{Cf, prefix_end, range_end};
 use crate::store::Store;
 
@@ -44,8 +44,7 @@ impl Store {
             referenced.insert(decode_row::<PiecesRef>(Cf::Large, &row?.1)?.id);
         }
         for intake in self.db.scan_rows::<DurableAppend>(Cf::Intake, &[], None) {
-            let intake = intake?;
-            referenced.extend(intake.leaves.iter().flat_map(PreparedLeaf::pieces).map(|pieces| pieces.id));
+            referenced.extend(intake?.pieces().map(|pieces| pieces.id));
         }
         Ok(referenced)
     }
@@ -65,19 +64,10 @@ impl Store {
         }
         batch.commit()?;
 
-        self.has_incomplete_queued_leaves()
-    }
-
-    fn has_incomplete_queued_leaves(&self) -> Result<bool> {
         let mut has_incomplete = false;
         for row in self.db.scan(Cf::Intake, &[], None) {
-            let is_complete = match decode_row::<DurableAppend>(Cf::Intake, &row?.1) {
-                Ok(append) => {
-                    append.leaves.iter().flat_map(PreparedLeaf::pieces).all(|pieces| self.has_all_pieces(pieces))
-                }
-                Err(_) => false,
-            };
-            has_incomplete |= !is_complete;
+            let append = decode_row::<DurableAppend>(Cf::Intake, &row?.1);
+            has_incomplete |= !append.is_ok_and(|append| append.pieces().all(|pieces| self.has_all_pieces(pieces)));
         }
         Ok(has_incomplete)
     }

@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use cresset_protocol::ids::{LogId, TreeSize};
 use cresset_protocol::log::bundle::{encode_leaves, leaf_bundles};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
-use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::tile::{TILE_WIDTH, number_path, tiles_of};
 
 use crate::error::{Result, StoreError};
@@ -62,7 +61,11 @@ impl Store {
     fn write_missing_tiles(&self, files: &mut TileFileWriter<'_>, log: &LogId, size: TreeSize) -> Result<()> {
         for (number, width) in leaf_bundles(size) {
             let path = format!("tile/entries/{}", number_path(number, width));
-            files.write_missing_and_remove_partials(&path, width, || self.encode_entry_bundle(log, number, width))?;
+            files.write_missing_and_remove_partials(&path, width, || {
+                let start = number * TILE_WIDTH;
+                let entries = self.logs.entries(log, start..start + width)?;
+                Ok(encode_leaves(&Vec::from_iter(entries.iter().map(|entry| entry.leaf))))
+            })?;
         }
         for (tile, width) in tiles_of(size) {
             files.write_missing_and_remove_partials(&tile.path(width), width, || {
@@ -71,13 +74,6 @@ impl Store {
             })?;
         }
         Ok(())
-    }
-
-    /// Encodes the first `width` leaves of the entry bundle `number`.
-    fn encode_entry_bundle(&self, log: &LogId, number: u64, width: u64) -> Result<Vec<u8>> {
-        let start = number * TILE_WIDTH;
-        let leaves: Vec<Leaf> = self.logs.entries(log, start..start + width)?.iter().map(|entry| entry.leaf).collect();
-        Ok(encode_leaves(&leaves))
     }
 
     /// The largest signed head whose leaves are all here. A mirror may hold a newer one.

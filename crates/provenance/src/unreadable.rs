@@ -59,28 +59,21 @@ impl Store {
         }
     }
 
-    /// What is known to be unreadable: from [`Store::find_unreadable`], from [`Store::fsck`], and from reads that failed since.
+    /// What is known to be unreadable: from [`Store::find_unreadable_in_passes`], from [`Store::fsck`], and from reads that failed since.
     pub fn unreadable(&self) -> UnreadableCounts {
-        let items = self.keys.lock_unreadable_items();
+        let items = self.keys.unreadable.lock();
         let objects = items.iter().filter(|item| matches!(item, EncryptedItem::Object(_))).count() as u64;
         UnreadableCounts { objects, documents: items.len() as u64 - objects }
     }
 
-    /// Checks the data key of every object and document, until `should_continue` returns `false`. Also decrypts payloads until one check has
-    /// passed under this key-encryption key, because a slot that was reused after a loss holds a valid but wrong key.
+    /// Counts the stored items that can no longer be decrypted, because disk damage or a restore lost their key or content.
+    ///
+    /// Checks the keys, calls `keys_checked`, and then checks that the payloads exist. It also decrypts them until one check has
+    /// passed under this key-encryption key, because a slot that was reused after a loss holds a valid but wrong key. Stops early,
+    /// with the counts so far, if `should_continue` returns false.
     ///
     /// # Errors
     /// [`StoreError::DataKeys`] if no data keys are attached.
-    pub fn find_unreadable(&self, should_continue: impl Fn() -> bool) -> Result<UnreadableCounts> {
-        self.find_unreadable_in_passes(should_continue, || {})
-    }
-
-    /// Counts the stored items that can no longer be decrypted, as [`Store::find_unreadable`] does. Each item has a
-    /// key of its own, and disk damage or a restore can lose either that key or the content.
-    ///
-    /// Checks the keys first, then calls `keys_checked`, and then checks that the payloads exist, unless the first
-    /// pass already tried to decrypt every item. Stops early, with the counts so far, if `should_continue` returns
-    /// false.
     pub fn find_unreadable_in_passes(
         &self,
         should_continue: impl Fn() -> bool,
@@ -117,25 +110,18 @@ impl Store {
         let counts = self.unreadable();
         let is_verified = counts == UnreadableCounts::default();
         if is_verified != was_verified {
-            self.record_key_check(keys, is_verified)?;
+            let marker = if is_verified { keys.wrap(VERIFIED.as_bytes(), &[])? } else { Vec::new() };
+            // If this fails, as on a full disk, the next start decrypts everything again.
+            if let Err(error) = self.cursors.set_cursor(VERIFIED, &marker) {
+                tracing::warn!(%error, "cannot record the result of the data key check");
+            }
         }
         Ok(counts)
     }
 
-    /// Remembers for the next start whether every item could be decrypted.
-    fn record_key_check(&self, keys: &DataKeys, is_verified: bool) -> Result<()> {
-        let marker = if is_verified { keys.wrap(VERIFIED.as_bytes(), &[])? } else { Vec::new() };
-
-        // If this fails, as on a full disk, the next start decrypts everything again.
-        if let Err(error) = self.cursors.set_cursor(VERIFIED, &marker) {
-            tracing::warn!(%error, "cannot record the result of the data key check");
-        }
-        Ok(())
-    }
-
     /// Tries everything unreadable again: it may have been received again or deleted.
     pub fn recheck_unreadable(&self) -> Result<UnreadableCounts> {
-        let items = self.keys.lock_unreadable_items().clone();
+        let items = self.keys.unreadable.lock().clone();
         items.into_iter().try_for_each(|item| self.probe_and_record_readability(item))?;
         Ok(self.unreadable())
     }
@@ -146,7 +132,7 @@ impl Store {
     /// A database error; the call can be repeated.
     pub fn discard_unreadable(&self) -> Result<UnreadableCounts> {
         let counts = self.unreadable();
-        let items = self.keys.lock_unreadable_items().clone();
+        let items = self.keys.unreadable.lock().clone();
 
         let _commit = self.db.lock_commit();
         let mut batch = self.db.new_batch();
@@ -163,7 +149,7 @@ impl Store {
         }
         batch.commit()?;
 
-        self.keys.lock_unreadable_items().retain(|item| !items.contains(item));
+        self.keys.unreadable.lock().retain(|item| !items.contains(item));
         self.db.compact(Cf::Object, &[]);
         Ok(counts)
     }
@@ -202,7 +188,7 @@ impl Store {
         };
         let Some(Some(mut reader)) = none_if_payload_unreadable(read)? else { return Ok(()) };
         // Only reading every chunk shows that an earlier failure is over.
-        let has_failed = self.keys.lock_unreadable_items().contains(&item);
+        let has_failed = self.keys.unreadable.lock().contains(&item);
         if has_failed && reader.chunked().is_some() {
             self.keys.record_read_outcome(item, &reader.authenticate());
         }

@@ -4,7 +4,7 @@ use crate::db::Batch;
 use crate::error::Result;
 use crate::objects::put_status;
 use crate::queues::statements;
-use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
+use crate::record::{ObjectRef, ObjectStatus};
 use crate::schema::{Cf, Key};
 use crate::store::Store;
 
@@ -32,12 +32,16 @@ impl Store {
     pub fn update(&self, update: WithdrawalBatch) -> Result<()> {
         let commit = self.db.lock_commit();
         let mut batch = self.db.new_batch();
-        self.put_statuses(&mut batch, update.standings)?;
+        for (object, status) in update.standings {
+            if let Some((key, record)) = self.catalog.read_stored_record(&object)? {
+                put_status(&mut batch, &key, record, status)?;
+            }
+        }
 
         // This destroys the keys at once, so no receipt is stored for an object that can still be read.
         let erased = self.erase_objects(&mut batch, &update.erased)?;
 
-        self.put_or_delete_cursors(&mut batch, &update.cursors)?;
+        self.cursors.put_changes(&mut batch, &update.cursors)?;
         statements::enqueue_statements(&mut batch, update.statements)?;
         batch.commit()?;
 
@@ -47,41 +51,13 @@ impl Store {
             self.cursors.notify_observer(name);
         }
 
-        self.compact_erased_rows(&erased);
-        Ok(())
-    }
-
-    /// Sets the status of each object that exists.
-    fn put_statuses(&self, batch: &mut Batch<'_>, statuses: Vec<(ObjectRef, ObjectStatus)>) -> Result<()> {
-        for (object, status) in statuses {
-            let key = self.logs.object_key(&object)?;
-            if let Some(record) = self.db.get_row(Cf::Object, &key)? {
-                put_status(batch, &key, record, status)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes each cursor that has a value, and deletes the others.
-    fn put_or_delete_cursors(&self, batch: &mut Batch<'_>, cursors: &[(String, Option<Vec<u8>>)]) -> Result<()> {
-        for (name, value) in cursors {
-            match value {
-                Some(value) => batch.put(Cf::Cursor, name, self.keys.encrypt_row_if_private(Cf::Cursor, name, value)?),
-                None => batch.delete(Cf::Cursor, name),
-            }
-        }
-        Ok(())
-    }
-
-    /// Removes a few erased objects from the disk at once. Many are left to the background compaction: without their
-    /// keys, the rows are unreadable anyway.
-    fn compact_erased_rows(&self, erased: &[Key]) {
         if erased.len() <= COMPACTED_AT_ONCE_MAX {
             for key in erased {
                 self.db.compact(Cf::Payload, key.as_ref());
                 self.db.compact(Cf::Object, key.as_ref());
             }
         }
+        Ok(())
     }
 
     /// Destroys the objects' data keys, and adds the deletion of their content to `batch`. Returns the row keys of
@@ -90,9 +66,9 @@ impl Store {
         let mut rows = Vec::new();
         let mut data_keys = Vec::new();
         for object in objects {
-            let key = self.logs.object_key(object)?;
-            let record = self.db.get_row::<ObjectRecord>(Cf::Object, &key)?;
-            if let Some(record) = record.filter(|record| record.data_key.is_some()) {
+            if let Some((key, record)) = self.catalog.read_stored_record(object)?
+                && record.data_key.is_some()
+            {
                 data_keys.extend(self.objects.find_data_key_to_destroy(key.as_ref(), &record)?);
                 self.objects.delete_content_and_set_status(batch, object, ObjectStatus::Withdrawn)?;
                 rows.push(key);

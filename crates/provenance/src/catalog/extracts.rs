@@ -170,13 +170,13 @@ impl Catalog {
 
     /// Whether the content of a version is known to be lost. Its extracts may still be readable.
     pub fn is_unreadable(&self, object: &ObjectRef) -> bool {
-        self.keys.lock_unreadable_items().contains(&EncryptedItem::Object(*object))
+        self.keys.unreadable.lock().contains(&EncryptedItem::Object(*object))
     }
 
     /// All versions for which [`Self::is_unreadable`] holds.
     pub fn unreadable_versions(&self) -> Vec<ObjectRef> {
         let object = |item: &EncryptedItem| if let EncryptedItem::Object(object) = item { Some(*object) } else { None };
-        self.keys.lock_unreadable_items().iter().filter_map(object).collect()
+        self.keys.unreadable.lock().iter().filter_map(object).collect()
     }
 
     fn read_extract_pages(&self, kind: u8, since: UnixSeconds) -> impl Iterator<Item = Result<ExtractPage>> {

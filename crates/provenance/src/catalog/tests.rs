@@ -337,14 +337,14 @@ fn a_later_check_finds_a_lost_payload_among_many_and_reads_no_other() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(dir.path());
     store.receive((1..=600).map(|n| reception(record(n, 1), None)).collect()).unwrap();
-    assert_eq!(store.find_unreadable(|| true).unwrap().objects, 0);
+    assert_eq!(store.find_unreadable_in_passes(|| true, || {}).unwrap().objects, 0);
     let key = |n| store.logs.object_key(&record(n, 1).object).unwrap();
     let mut batch = store.db.new_batch();
     batch.delete(Cf::Payload, key(555));
     // This damage is only detectable by decrypting.
     batch.put(Cf::Payload, key(300), [0; 40]);
     batch.commit().unwrap();
-    assert_eq!(store.find_unreadable(|| true).unwrap().objects, 1);
+    assert_eq!(store.find_unreadable_in_passes(|| true, || {}).unwrap().objects, 1);
 }
 
 #[test]

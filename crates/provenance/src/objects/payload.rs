@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use crate::catalog::CatalogEntry;
 use crate::chunks::{BaseUnits, ChunkedView, UNITS_MIN, ViewSurvey, write_front};
-use crate::db::{PIECE_BYTES, PieceWriter, PiecesRef, StoredBytes, decode_row};
+use crate::db::{PIECE_BYTES, PieceWriter, StoredBytes, decode_row};
 use crate::erasure::{DataKey, EncryptionContext, PieceCipher};
 use crate::error::{Result, StoreError};
 use crate::large::{MEMORY_BYTES_MAX, PieceSplitter};
@@ -50,10 +50,6 @@ impl NewPayload {
     #[must_use]
     pub fn with_entry(self, entry: CatalogEntry) -> Self {
         Self { entry: Some(entry), ..self }
-    }
-
-    pub(super) fn from_chunks(key: DataKey, context: EncryptionContext, stored: PiecesRef) -> Self {
-        Self::new(PayloadContent::Encrypted { key, context, len: stored.len, ciphertext: StoredBytes::Pieces(stored) })
     }
 
     /// Lets the envelope be recreated from the payload, if that fits in memory.
@@ -129,19 +125,6 @@ impl PayloadWriter {
             (pieces.len, StoredBytes::Pieces(pieces))
         };
         Ok(NewPayload::new(PayloadContent::Encrypted { key, context, len, ciphertext }))
-    }
-
-    /// Like [`PayloadWriter::finish`], where the last `payload_bytes` are the plaintext of an envelope with this key. The envelope
-    /// can then be recreated instead of stored. Large payloads keep their envelope, which is relayed in ranges.
-    pub fn finish_with_envelope_key(self, key: &ObjectKey, payload_bytes: u64) -> Result<NewPayload> {
-        let sealed = self.cipher.seal_envelope_key(key)?;
-        Ok(self.finish()?.with_envelope_key(sealed, payload_bytes))
-    }
-
-    /// Writes nothing to disk until the compressed pieces take `bytes`.
-    fn with_buffer_size(mut self, bytes: usize) -> Self {
-        self.pieces.buffer_bytes = bytes;
-        self
     }
 
     /// Reads what was written so far.
@@ -224,11 +207,9 @@ impl Objects {
 
     /// Like [`Objects::payload_writer`], for a view. A large one shares its unchanged units with the object's newest stored version.
     pub fn view_writer(&self, object: &ObjectRef) -> Result<ViewWriter<'_>> {
-        Ok(ViewWriter {
-            objects: self,
-            object: *object,
-            spool: self.payload_writer(object)?.with_buffer_size(BUFFER_BYTES),
-        })
+        let mut spool = self.payload_writer(object)?;
+        spool.pieces.buffer_bytes = BUFFER_BYTES;
+        Ok(ViewWriter { objects: self, object: *object, spool })
     }
 
     /// Like [`Objects::view_writer`], for a verified view that is in memory and so needs no encrypted spool. With the
@@ -277,7 +258,9 @@ impl Objects {
         // Only the units that an earlier version lacks are written. If that is damaged, or erased at this moment, all are.
         let plan = self.find_base_version(object)?.and_then(|base| survey.plan_sharing(&base, base_units).ok());
         let stored = survey.store_in_chunks(&self.db, object.uuid, plan.unwrap_or_default(), cipher, bytes)?;
-        let payload = NewPayload::from_chunks(key, context, stored);
+        let content =
+            PayloadContent::Encrypted { key, context, len: stored.len, ciphertext: StoredBytes::Pieces(stored) };
+        let payload = NewPayload::new(content);
         Ok(match sealed_envelope_key {
             Some((sealed, payload_bytes)) => payload.with_envelope_key(sealed, payload_bytes),
             None => payload,
@@ -336,7 +319,8 @@ pub struct ViewWriter<'s> {
 impl ViewWriter<'_> {
     /// Finishes a view that the caller has verified, and whose units are `units`. Large views are not verified again when they are read.
     ///
-    /// `envelope` is as in [`PayloadWriter::finish_with_envelope_key`].
+    /// `envelope` has the key and length of an envelope whose plaintext ends the view. It can then be recreated instead of stored.
+    /// Large payloads keep their envelope, which is relayed in ranges.
     pub fn finish(self, units: &Units, envelope: Option<(&ObjectKey, u64)>) -> Result<NewPayload> {
         if units.len() >= UNITS_MIN
             && let Some(survey) = ViewSurvey::summarise_and_group_units(self.spool.read_written_bytes(), units)?
@@ -351,10 +335,9 @@ impl ViewWriter<'_> {
         }
 
         // A view that is small, or cannot be split into chunks, is stored as it was written.
-        match envelope {
-            Some((key, payload_bytes)) => self.spool.finish_with_envelope_key(key, payload_bytes),
-            None => self.spool.finish(),
-        }
+        let Some((key, payload_bytes)) = envelope else { return self.spool.finish() };
+        let sealed = self.spool.cipher.seal_envelope_key(key)?;
+        Ok(self.spool.finish()?.with_envelope_key(sealed, payload_bytes))
     }
 }
 

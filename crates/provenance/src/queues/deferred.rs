@@ -34,7 +34,7 @@ impl Queues {
 
     /// Counts deferred leaves, up to `limit`.
     pub fn deferred_count(&self, limit: usize) -> Result<u64> {
-        self.db.scan(Cf::Cursor, PREFIX, None).take(limit).map(|row| row.map(|_| 1u64)).sum()
+        self.db.count(Cf::Cursor, PREFIX, limit)
     }
 
     /// Resumes up to `limit` deferred leaves and returns the count. Those with [`DeferredRetry::Inbox`] go back into the inbox.

@@ -4,6 +4,7 @@ use cresset_token::{FileKeyStore, KeyName, KeyStore};
 use super::*;
 use crate::objects::NewObject;
 use crate::reception::ProcessedLeaf;
+use crate::record::ObjectRecord;
 use crate::store::Store;
 
 const LOG: LogId = LogId([2; 32]);

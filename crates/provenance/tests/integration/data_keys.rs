@@ -89,7 +89,7 @@ fn reads(store: &Store, n: u8) -> bool {
 }
 
 fn unreadable(store: &Store) -> (u64, u64) {
-    let UnreadableCounts { objects, documents } = store.find_unreadable(|| true).unwrap();
+    let UnreadableCounts { objects, documents } = store.find_unreadable_in_passes(|| true, || {}).unwrap();
     (objects, documents)
 }
 

@@ -380,8 +380,6 @@ fn queues_keys_and_marks_survive_a_reopen() {
     assert_eq!(*store.keys.audience_key(&LOG, &AudienceId([1; 32])).unwrap().unwrap().0, [42; 32]);
     assert!(store.keys.audience_key(&LogId([8; 32]), &AudienceId([1; 32])).unwrap().is_none());
     assert_eq!(store.keys.audiences(&LOG).unwrap()[1].1.destroy_after, Some(UnixSeconds(9)));
-    store.keys.destroy_audience_key(&LOG, &AudienceId([1; 32])).unwrap();
-    assert_eq!(store.keys.audiences(&LOG).unwrap().len(), 1);
     let (number, found) = store.queues.deliveries_to(&HubId([4; 16]), 10).unwrap().remove(0);
     assert_eq!(found, delivery);
     store.queues.finish_delivery(&HubId([4; 16]), number).unwrap();
