@@ -106,26 +106,16 @@ fn do_forms_match_originals(attributes: &[Attribute], value_needed: ValueNeeded)
             continue;
         };
 
-        let original = latest_exact.filter(|exact| exact.path == path);
-        if !is_valid_generalisation(attribute, form, original, value_needed) {
+        let is_valid = match latest_exact.filter(|exact| exact.path == path) {
+            Some(original) => form.fits(&original.value, &attribute.value),
+            // A redacted copy may show the generalised value alone.
+            None => value_needed == ValueNeeded::No,
+        };
+        if !is_valid {
             return false;
         }
     }
     true
-}
-
-/// Whether `coarser` is a valid `form` of the `original` value.
-fn is_valid_generalisation(
-    coarser: &Attribute,
-    form: CoarserForm,
-    original: Option<&Attribute>,
-    value_needed: ValueNeeded,
-) -> bool {
-    match original {
-        Some(original) => form.fits(&original.value, &coarser.value),
-        // A redacted copy may show the generalised value alone.
-        None => value_needed == ValueNeeded::No,
-    }
 }
 
 /// Whether a step other than the last selects a generalised form.

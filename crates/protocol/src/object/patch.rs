@@ -90,25 +90,6 @@ enum PatchStep {
     Insert(#[n(0)] ByteVec),
 }
 
-impl PatchStep {
-    /// Appends this step's units to `payload`. Returns `None` unless those that it copies are still in `base_units`.
-    fn append_units(
-        &self,
-        base_units: &mut [Option<EncodedUnit<'_>>],
-        new_marking_numbers: &mut HashMap<u32, u32>,
-        payload: &mut Vec<u8>,
-    ) -> Option<()> {
-        match self {
-            Self::Insert(units) => payload.extend_from_slice(units.as_slice()),
-            Self::Copy { start, count, marking } => {
-                let units = base_units.get_mut(*start as usize..)?.get_mut(..*count as usize)?;
-                move_units_into_payload(units, *marking, new_marking_numbers, payload)?;
-            }
-        }
-        Some(())
-    }
-}
-
 /// Whether a payload that begins with these bytes is a patch.
 pub fn is_patch(start: &[u8]) -> bool {
     // The head of a small map, and the key of the base.
@@ -150,7 +131,13 @@ impl Patch {
         // Between a literal head and tail, each step inserts new bytes or copies a run of units from the base.
         payload.extend_from_slice(self.head.as_slice());
         for step in &self.steps {
-            step.append_units(&mut base_units, &mut new_marking_numbers, &mut payload)?;
+            match step {
+                PatchStep::Insert(units) => payload.extend_from_slice(units.as_slice()),
+                PatchStep::Copy { start, count, marking } => {
+                    let units = base_units.get_mut(*start as usize..)?.get_mut(..*count as usize)?;
+                    move_units_into_payload(units, *marking, &mut new_marking_numbers, &mut payload)?;
+                }
+            }
 
             // Stop early, so that a forged patch cannot make the result grow further.
             if payload.len() > target_len {

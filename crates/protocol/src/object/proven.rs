@@ -78,7 +78,7 @@ impl VerifiedViewCache {
         }
 
         // The payload is unknown or malformed, so read it again with full verification.
-        self.read_new(source()?, share)
+        self.read_new_digested(source()?, share).map(|(view, _)| view)
     }
 
     /// Reads a payload without hashing it. The caller must know from authenticated storage that exactly these bytes were verified against
@@ -90,12 +90,7 @@ impl VerifiedViewCache {
         read_without_verifying(payload, share)
     }
 
-    /// Reads and verifies a new payload in one pass, without a cache look-up.
-    pub fn read_new(&self, payload: impl Read, share: &PublishShare) -> Result<VerifiedView, ReadError> {
-        self.read_new_digested(payload, share).map(|(view, _)| view)
-    }
-
-    /// [`VerifiedViewCache::read_new`], with the digest of what was verified.
+    /// Reads and verifies a new payload in one pass, without a cache look-up. Also returns its digest.
     pub fn read_new_digested(
         &self,
         payload: impl Read,

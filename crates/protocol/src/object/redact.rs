@@ -13,7 +13,7 @@ use crate::object::tree_leaf::Salt;
 use crate::object::unit::{Attribute, Unit};
 use crate::object::view::ViewError;
 use crate::object::view::read::{ParsedView, ProofPart, narrow_read_error, read_verified_with_proof};
-use crate::object::view::wire::{FullPart, RedactedPart, UnitOpening, ViewPayload, ViewUnit};
+use crate::object::view::wire::{RedactedPart, UnitOpening, ViewPayload, ViewUnit};
 
 /// Keeps the units for which `keep` returns true, and replaces the others with hashes.
 ///
@@ -34,8 +34,12 @@ pub fn redact_attributes(
     // Each leaf of the tree is salted, so that hidden values cannot be guessed. Copies differ in how they carry the
     // salts.
     match &view.proof {
-        // Nothing is hidden yet, and one seed yields all salts.
-        ProofPart::Full(full) => redact_full_copy(&view, full, keep),
+        ProofPart::Full(full) => {
+            // Nothing is hidden yet, and one seed yields all salts, so the whole tree can be rebuilt.
+            let tree = AttributeTree::from_units(&view.units, full.native_digest, full.seed.clone())?;
+            let redacted = tree.view_attributes(&|_, unit, attribute| keep(unit, attribute))?;
+            Ok(redacted.to_bytes())
+        }
         ProofPart::Explicit(part) => {
             // Already redacted, and each disclosed leaf has its own salt. The callback that supplies salts therefore
             // does nothing. `rest` has the hashes of what was hidden before.
@@ -51,17 +55,6 @@ pub fn redact_attributes(
             Ok(encode(&redacted))
         }
     }
-}
-
-/// Redacts a full copy. It has the seed of all salts, so the whole tree can be rebuilt.
-fn redact_full_copy(
-    view: &ParsedView,
-    full: &FullPart,
-    keep: &dyn Fn(&Unit, Option<&Attribute>) -> bool,
-) -> Result<Vec<u8>, ViewError> {
-    let tree = AttributeTree::from_units(&view.units, full.native_digest, full.seed.clone())?;
-    let redacted = tree.view_attributes(&|_, unit, attribute| keep(unit, attribute))?;
-    Ok(redacted.to_bytes())
 }
 
 /// Redacts a copy whose salts come from the seeds in `leaves`. The result has one explicit salt per leaf.

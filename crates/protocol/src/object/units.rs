@@ -118,7 +118,7 @@ impl Units {
 
     /// Iterates over the units of one kind, without unpacking pages that have none.
     pub fn of_kind(&self, kind: UnitKind) -> impl Iterator<Item = UnitRef<'_>> {
-        self.iter_with_pages(self.pages.iter().filter(move |page| page.has_kind(kind)))
+        self.iter_with_pages(self.pages.iter().filter(move |page| page.kinds.contains(&kind)))
             .filter(move |unit| unit.kind == kind)
     }
 
@@ -166,15 +166,11 @@ impl Units {
         self.packed_bytes += page.memory_bytes();
         self.pages.push(page);
         if self.packed_bytes > UNCOMPRESSED_BYTES_MAX {
-            self.compress_pages();
+            for page in self.pages.iter_mut().skip(self.compressed_pages) {
+                Arc::make_mut(page).compress();
+            }
+            self.compressed_pages = self.pages.len();
         }
-    }
-
-    fn compress_pages(&mut self) {
-        for page in self.pages.iter_mut().skip(self.compressed_pages) {
-            Arc::make_mut(page).compress();
-        }
-        self.compressed_pages = self.pages.len();
     }
 
     /// Prepends `first`. Parsers use this for the container, which they finish last.
@@ -239,7 +235,7 @@ impl<'u> UnitCursor<'u> {
         while self.page_end <= number {
             let page = self.later_pages.next()?;
             self.next_number = self.page_end;
-            self.page_end += page.len();
+            self.page_end += page.len;
             self.page_units = if number < self.page_end { Some(page.unpack(markings)) } else { None };
         }
         Some(())
@@ -334,16 +330,8 @@ impl LastUnit {
 }
 
 impl PackedUnitPage {
-    fn len(&self) -> usize {
-        self.len
-    }
-
     fn is_full(&self) -> bool {
         self.len > 0 && self.last.is_none()
-    }
-
-    fn has_kind(&self, kind: UnitKind) -> bool {
-        self.kinds.contains(&kind)
     }
 
     /// Approximate memory use in bytes.

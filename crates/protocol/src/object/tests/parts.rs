@@ -8,7 +8,7 @@ use crate::codec;
 use crate::object::attribute_tree::{AttributeSeed, AttributeTree};
 use crate::object::marking::Tlp;
 use crate::object::publish_share::{PublishShare, PublishedObject};
-use crate::object::view::parts::{ViewProof, decode_unit, join, split};
+use crate::object::view::parts::{UnitDecoder, ViewProof, join, split};
 use crate::object::view::{VerifiedView, verify};
 use crate::suite::Suite;
 
@@ -38,7 +38,7 @@ fn every_form_has_the_same_unit_bytes_and_joins_exactly() {
             let payload = view.to_bytes();
             let (proof, units) = parts_of(&payload);
             assert_eq!(joined(&proof, &units).unwrap(), payload);
-            let decoded = units.iter().map(|unit| decode_unit(unit).unwrap()).collect();
+            let decoded = units.iter().map(|unit| UnitDecoder::default().decode(unit).unwrap()).collect();
             let restored = VerifiedView::from_authenticated(share.clone(), decoded, Some(&proof));
             assert_eq!(restored, verify(&payload, &share).unwrap());
             distinct.extend(units);

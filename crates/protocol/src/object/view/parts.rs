@@ -158,12 +158,7 @@ fn split_off_salts(encoded: &[u8], number: u64, salts: &mut Vec<u8>) -> Result<O
     Ok(Some(encode(&unit)))
 }
 
-/// Decodes a detached unit of a view that was verified.
-pub fn decode_unit(bytes: &[u8]) -> Result<Unit, ViewError> {
-    UnitDecoder::default().decode(bytes)
-}
-
-/// [`decode_unit`] for many units. Neighbours with the same marking share one copy of it.
+/// Decodes detached units of a view that was verified. Neighbours with the same marking share one copy of it.
 #[derive(Default)]
 pub struct UnitDecoder {
     /// The previous unit's marking, with its encoding.

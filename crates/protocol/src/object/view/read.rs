@@ -316,7 +316,7 @@ fn read_proof(mut payload: CborItemReader<impl Read>, entries: u64) -> Result<Pr
 
         if key >= EXTENSION_KEY_MIN {
             // Later versions may add optional entries in this range.
-            payload.skip_item()?;
+            payload.read_raw_item()?;
         } else {
             proofs.push(decode_proof_part(&mut payload, key)?);
         }

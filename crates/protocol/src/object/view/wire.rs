@@ -501,11 +501,6 @@ impl<R: Read> CborItemReader<R> {
         codec::decode(item, usize::MAX).map_err(|error| ViewError::from(error).into())
     }
 
-    /// Skips the next item.
-    pub(super) fn skip_item(&mut self) -> Result<(), ReadError> {
-        self.read_raw_item().map(drop)
-    }
-
     /// Returns the bytes of the next item.
     pub(super) fn read_raw_item(&mut self) -> Result<&[u8], ReadError> {
         self.read_until_complete(codec::find_item_end)

@@ -291,7 +291,8 @@ impl<'t> View<'t> {
         visit: &mut dyn FnMut(u64, &[u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let marking_numbers = number_regions(regions, first_marking, self.tree.layout.regions.len());
-        let mut explicit_salts = self.explicit_salts(redaction);
+        let is_explicit = matches!(redaction.proof, RedactionProof::Explicit(_));
+        let mut explicit_salts = is_explicit.then(|| self.tree.salts.clone());
         let mut remaining_flags = redaction.flags.as_slice();
         let mut encoded = Vec::new();
 
@@ -312,14 +313,6 @@ impl<'t> View<'t> {
         }
 
         Ok(())
-    }
-
-    /// The salts to write beside each disclosed leaf, or `None` if the proof carries seeds instead.
-    fn explicit_salts(&self, redaction: &Redaction) -> Option<Salts> {
-        match redaction.proof {
-            RedactionProof::Explicit(_) => Some(self.tree.salts.clone()),
-            RedactionProof::Seeded(_) => None,
-        }
     }
 }
 
