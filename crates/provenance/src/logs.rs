@@ -388,17 +388,26 @@ impl Logs {
         }
 
         let hashes: Vec<NodeHash> = entries.iter().map(|entry| entry.leaf.hash()).collect();
-        for ((index, entry), hash) in (first.0..).zip(entries).zip(&hashes) {
-            let header = entry.header.as_ref().map(|_| entry.leaf.binding.as_bytes().as_slice());
-            Self::put_indexes(batch, number, LeafIndex(index), hash, header);
-            if let Some(opening) = &entry.opening {
-                batch.put_row(Cf::Opening, Key::from_leaf(number, LeafIndex(index)), opening);
-            }
-        }
-
+        Self::put_indexes_and_openings(batch, number, first.0, entries, &hashes);
         self.append_leaf_rows(batch, number, first.0, entries)?;
         edges.append_and_put_tiles(batch, number, hashes.into_iter());
         Ok(edges)
+    }
+
+    fn put_indexes_and_openings(
+        batch: &mut Batch<'_>,
+        log: LogNumber,
+        first: u64,
+        entries: &[&Entry],
+        hashes: &[NodeHash],
+    ) {
+        for ((index, entry), hash) in (first..).zip(entries).zip(hashes) {
+            let header = entry.header.as_ref().map(|_| entry.leaf.binding.as_bytes().as_slice());
+            Self::put_indexes(batch, log, LeafIndex(index), hash, header);
+            if let Some(opening) = &entry.opening {
+                batch.put_row(Cf::Opening, Key::from_leaf(log, LeafIndex(index)), opening);
+            }
+        }
     }
 
     fn put_head_if_newer(
