@@ -17,7 +17,7 @@ pub const SOURCE_FILES_MAX: usize = 64;
 pub const SOURCE_BYTES_MAX: usize = BUNDLE_BYTES_MAX / 2;
 const EXTENSION: &str = "cedar";
 /// The name of the sharing table in a directory of policies.
-pub const SHARING_FILE: &str = "sharing.toml";
+pub(crate) const SHARING_FILE: &str = "sharing.toml";
 
 /// The text of one or several files, in order of their names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl PolicySourceText {
 
         // Editors on Windows begin a file with a byte order mark.
         let mut text = text.trim_start_matches('\u{feff}').to_owned();
-        if !is_cut_off && path.extension().is_some_and(|extension| extension == "toml") {
+        if !is_cut_off && has_extension(path, "toml") {
             text = sharing::compile(&text).map_err(|source| SourceError::Table { path: path.to_owned(), source })?;
         }
         if is_cut_off || text.len() >= bytes_left {
@@ -92,8 +92,18 @@ impl PolicySourceText {
 
 fn list_policy_files(directory: &Path) -> Result<Vec<PathBuf>, SourceError> {
     let mut found = files(directory, EXTENSION)?;
-    found.extend(files(directory, "toml")?.into_iter().filter(|path| path.ends_with(SHARING_FILE)));
+    found.extend(files(directory, "toml")?.into_iter().filter(|path| is_sharing_file(path)));
     Ok(found)
+}
+
+/// Whether a file in a directory of policies is the sharing table.
+pub fn is_sharing_file(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.eq_ignore_ascii_case(SHARING_FILE))
+}
+
+/// Ignores case, because a file that is passed over would silently drop its rules.
+fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension().is_some_and(|found| found.eq_ignore_ascii_case(extension))
 }
 
 /// The files in a directory that have this extension, sorted by name.
@@ -105,7 +115,7 @@ pub fn files(directory: &Path, extension: &str) -> Result<Vec<PathBuf>, SourceEr
     let mut files = Vec::new();
     for entry in fs::read_dir(directory).map_err(read_error)? {
         let path = entry.map_err(read_error)?.path();
-        if path.extension().is_some_and(|found| found == extension) {
+        if has_extension(&path, extension) {
             files.push(path);
         }
         if files.len() > SOURCE_FILES_MAX {

@@ -99,7 +99,7 @@ fn the_baseline_and_the_schema_never_change() {
 #[test]
 fn a_table_is_read_as_people_save_it_and_travels_in_the_bundle() {
     let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("sharing.toml");
+    let path = directory.path().join("Sharing.TOML");
     fs::write(&path, format!("\u{feff}{}", TABLE.replace('\n', "\r\n"))).unwrap();
     fs::write(directory.path().join("cases.toml"), "[[case]]").unwrap();
 

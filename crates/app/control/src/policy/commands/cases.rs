@@ -137,7 +137,7 @@ const SHARED: [&str; 4] = ["question", "resource", "principal", "context"];
 
 fn read_case_directory(directory: &Path) -> Result<Vec<(PathBuf, Vec<PolicyTestCase>)>, CaseFileError> {
     let mut files = source::files(directory, "toml")?;
-    files.retain(|path| !path.ends_with(source::SHARING_FILE));
+    files.retain(|path| !source::is_sharing_file(path));
     files.into_iter().map(|path| read_case_file(&path).map(|cases| (path, cases))).collect()
 }
 
