@@ -213,7 +213,11 @@ async fn what_waits_keeps_its_inputs_and_does_not_go_out_after_one_is_withdrawn(
     refusals.extend(at.publisher.release_or_hold(answered).await.err());
 
     assert_eq!(refusals.iter().filter(|error| error.message.contains("was withdrawn")).count(), 2, "{refusals:?}");
-    assert_eq!([10, 20, 30].map(|number| is_served(at, number)), [false; 3]);
+    assert_eq!([10, 20].map(|number| is_served(at, number)), [false; 2]);
+
+    // The version with the question is stored, and so ends with its input as any other does.
+    cascade(at);
+    assert!(!is_served(at, 30));
     assert_eq!((inputs(at, 11), inputs(at, 21)), (vec![2], vec![2]));
 }
 
