@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
+use cresset_control::connectors::TimestampStatus;
 use cresset_control::export::bundle::{list_timestamp_paths, row_name};
-use cresset_control::status::targets::TimestampStatus;
 use cresset_gateway::connector::{
     self, Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger,
 };

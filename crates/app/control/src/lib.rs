@@ -8,6 +8,7 @@
 pub mod accounts;
 pub mod activity;
 pub mod benign;
+pub mod connectors;
 pub mod console;
 pub mod contacts;
 pub mod contributions;

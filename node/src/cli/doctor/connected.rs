@@ -3,8 +3,8 @@
 use cresset_api::Operation;
 use cresset_api::client::ControlClient;
 use cresset_api::output::target;
+use cresset_control::connectors::format_failure_warning;
 use cresset_control::status::PARSER;
-use cresset_control::status::targets::format_failure_warning;
 use cresset_control::status::types::{ParserResponse, StatusResponse};
 use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, STATUS, format_growth_warning};
 use cresset_gateway::{ConnectorDirection, TargetStatus};

@@ -11,7 +11,7 @@ use cresset_hub::policy::national;
 use cresset_policy::sharing::OPERATORS;
 
 use super::{ESCAPED_BUNDLE_BYTES_MAX, PolicyAdminService, PreviewRequest};
-use crate::status::targets::ConnectorRegistry;
+use crate::connectors::ConnectorRegistry;
 
 /// Request: `{"policies": "..."}`.
 /// Response: pairs of a rule's id and a source, country or group in it that this hub does not know.

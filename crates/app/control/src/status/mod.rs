@@ -8,7 +8,6 @@ pub mod deadlines;
 pub mod metrics;
 pub mod monitors;
 pub mod service_log;
-pub mod targets;
 pub mod token;
 pub mod types;
 pub(crate) mod warnings;
@@ -50,6 +49,7 @@ use self::monitors::{AccountMonitor, BlockListMonitor, CsafKeyMonitor, TransferM
 use self::types::{
     CappedCount, LastDial, PeerConnectionState, PeerResponse, PeerStatus, PeersResponse, QueuedObjects, StatusResponse,
 };
+use crate::connectors::{ConnectorRegistry, TimestampStatus};
 use crate::contacts::ContactService;
 use crate::disk::StoreMaintenance;
 use crate::limits::COUNTED_MAX;
@@ -85,8 +85,8 @@ pub struct StatusService {
     pub(super) absences: Arc<Absences>,
     /// The addresses that this process has bound for other hubs and for the metrics.
     pub listening: Arc<Mutex<Vec<SocketAddr>>>,
-    pub timestamps: Arc<targets::TimestampStatus>,
-    pub targets: Arc<targets::ConnectorRegistry>,
+    pub timestamps: Arc<TimestampStatus>,
+    pub targets: Arc<ConnectorRegistry>,
     pub accounts: Arc<AccountMonitor>,
     pub block_lists: Arc<BlockListMonitor>,
     pub transfers: Arc<TransferMonitor>,

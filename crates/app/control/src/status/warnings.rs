@@ -19,7 +19,8 @@ use cresset_protocol::membership::snapshot::RosterWarning;
 use cresset_provenance::postgres::Lease;
 
 use super::types::{QueuedObjects, WireVersions};
-use super::{StatusService, checks, targets};
+use super::{StatusService, checks};
+use crate::connectors::format_failure_warning;
 use crate::disk::describe_missing_attachments_and_remedy;
 use crate::limits::COUNTED_MAX;
 
@@ -64,7 +65,7 @@ impl StatusService {
         operator_warnings.extend(peers.clock_warning);
         operator_warnings.extend(self.disk.format_space_warning());
         operator_warnings.extend(findings.iter().filter_map(checks::format_warning));
-        operator_warnings.extend(self.targets.list_statuses().iter().filter_map(targets::format_failure_warning));
+        operator_warnings.extend(self.targets.list_statuses().iter().filter_map(format_failure_warning));
         operator_warnings.extend(self.list_failing_jobs().iter().map(describe_failing_job));
         match missed {
             Ok(missed) => operator_warnings.extend(missed.iter().map(ToString::to_string)),
