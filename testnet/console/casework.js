@@ -19,7 +19,7 @@ async function release(page, recipients) {
   assert.match(await page.locator("#summary").innerText(), new RegExp(`goes to ${recipients}, marked`));
   for (const box of await page.getByLabel("does not forbid this release").all()) await box.check();
   await press(page, /^Release$/);
-  assert.match(await page.locator("#outcome").innerText(), /^Released\s+It goes to/);
+  assert.match(await page.locator("#outcome").innerText(), /^Released\s+Shared with/);
   return new URL(page.url()).pathname.split("/")[2];
 }
 

@@ -52,7 +52,7 @@ it("300 events are imported, and two decisions settle all that waits", async (te
   await first.goto("/release");
   await first.getByLabel("File", { exact: true }).setInputFiles(file);
   await press(first, "Dry run");
-  await look(first, "plan", /A second person has to approve/);
+  await look(first, "plan", /120 shared, 70 waiting, 110 kept/);
   await press(first, /^Release$/);
   await look(first, "result", /120 shared, 70 waiting, 110 kept/);
   await ee.receive(open.at(-1).Event.uuid);

@@ -104,7 +104,7 @@ async fn the_result_of_an_import_counts_objects_that_fare_alike() {
     let plan = person.submit("/release", &[("text", &file.join("\n"))]).await;
 
     let result = person.follow(&plan, &[("action", "release")]).await;
-    for expected in ["Released 2 of 5 objects", "2 objects: It goes to", "3 objects: Nothing has left this hub"] {
+    for expected in ["2 shared, 3 waiting", "2 objects: Shared with", "3 objects: Waiting in the inbox"] {
         assert!(result.contains(expected), "{expected}: {result}");
     }
 }

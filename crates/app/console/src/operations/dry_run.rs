@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cresset_api::output::publish::format_totals;
 use cresset_api::reading::internal_principal;
 use cresset_control::inbox::find_user_name;
 use cresset_gateway::GatewayContext;
@@ -48,6 +49,9 @@ pub(super) fn plan_release(
 
     let maker_name = find_user_name(&context.accounts, maker);
     let causes = response.objects.iter().flat_map(|object| object.causes.clone()).collect();
+    let totals = format_totals(&response.objects, 0);
+    let is_import = views.len() > 1;
+
     let mut file_notes = input.notes.clone();
     let mut objects = Vec::new();
     for (view, object) in views.into_iter().zip(response.objects) {
@@ -55,11 +59,14 @@ pub(super) fn plan_release(
         let mut warnings = describe_unblocked_values(context, &build_handle(context, &plan, &view), &view)?;
         warnings.append(&mut file_notes);
         warnings.extend(collect_warnings(&object, maker, &maker_name));
+        if is_import {
+            warnings.extend(object.causes.iter().map(|cause| format!("waits in the inbox as `{cause}`")));
+        }
         let not_released = object.not_released.map(|refusal| refusal.reason);
         objects.push(PendingObject { view, not_released, warnings, affected: object.affected });
     }
 
-    Ok(PendingPlan { id: derive_plan_id(&plan), plan, file, maker, input, options, objects, causes })
+    Ok(PendingPlan { id: derive_plan_id(&plan), plan, file, maker, input, options, objects, causes, totals })
 }
 
 /// Parses a document as a publish would, and refuses more objects than a person can review.

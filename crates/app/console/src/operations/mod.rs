@@ -40,7 +40,7 @@ pub(crate) use self::monitor::{HealthCheck, HealthLevel, MemberHubRow, suggest_c
 pub use self::pending::PendingPlans;
 pub(crate) use self::pending::{PendingPlan, PlanInput};
 pub(crate) use self::planning::ReleasePlanView;
-pub(crate) use self::policy::{PolicyInForce, TlpReleasePreview};
+pub(crate) use self::policy::{NEEDS_APPROVAL, PolicyInForce, TlpReleasePreview};
 pub(crate) use self::release::{HubPlan, PlannedObject, ReleaseOptions, SourceForm, UnitGroupDecision, plan_path};
 pub(crate) use self::withdrawal::WithdrawalRegister;
 

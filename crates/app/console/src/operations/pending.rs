@@ -37,6 +37,8 @@ pub(crate) struct PendingPlan {
     pub(crate) objects: Vec<PendingObject>,
     /// What its objects would wait for.
     pub(crate) causes: BTreeSet<String>,
+    /// The counts of its objects' outcomes, in words.
+    pub(crate) totals: String,
 }
 
 /// One object of a pending plan.

@@ -99,10 +99,11 @@ fn build_sample_event(tlp: Tlp) -> serde_json::Value {
     }})
 }
 
+pub(crate) const NEEDS_APPROVAL: &str = "needs a second person";
+
 /// Explains the decisions in `table` for the recipient at this index.
 pub(super) fn explain_decisions(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<UnitGroupDecision> {
-    let change =
-        |duty: &Obligation| if *duty == Obligation::SecondPerson { "needs a second person" } else { duty.done() };
+    let change = |duty: &Obligation| if *duty == Obligation::SecondPerson { NEEDS_APPROVAL } else { duty.done() };
     let decisions = explain(engine, table, recipient).into_iter().map(|decision| UnitGroupDecision {
         is_released: decision.outcome == cresset_policy::Outcome::Permit,
         rule: decision

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cresset_api::output::publish::format_totals;
 use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::queued;
@@ -107,11 +108,11 @@ fn describe_release(reader: &Reader<'_>, objects: &[PublishedObject]) -> Notice 
     let released = objects.iter().filter(|object| object.release.is_some() && find_refusal(object).is_none());
     let released = released.filter(|object| object.outcome != Outcome::Waiting).count();
     let heading = match released {
+        _ if objects.len() > 1 => format_totals(objects, 0),
         0 if has(Outcome::Waiting) => "It waits in the inbox".to_owned(),
         0 if has(Outcome::Kept) => "Stored at this hub only".to_owned(),
         0 => "Nothing was released".to_owned(),
-        _ if objects.len() == 1 => "Released".to_owned(),
-        _ => format!("Released {released} of {}", format_count_with_noun(objects.len(), "object")),
+        _ => "Released".to_owned(),
     };
 
     // An import of hundreds has only a few different results.
@@ -149,7 +150,7 @@ fn describe_object(object: &PublishedObject) -> Vec<String> {
     let mut sentences = Vec::new();
     let causes = Vec::from_iter(object.causes.iter().map(|cause| format!("`{cause}`"))).join(", ");
     if object.outcome == Outcome::Waiting {
-        return vec![format!("Nothing has left this hub. Cause: {causes}.")];
+        return vec![format!("Waiting in the inbox. Cause: {causes}.")];
     }
 
     if let Some(reason) = find_refusal(object) {
@@ -157,7 +158,7 @@ fn describe_object(object: &PublishedObject) -> Vec<String> {
     } else {
         let hubs = object.hubs.iter().filter(|hub| !hub.released.is_empty());
         let countries = Vec::from_iter(hubs.map(|hub| look_up_country_name(&hub.country)));
-        sentences.push(format!("It goes to {}.", countries.join(", ")));
+        sentences.push(format!("Shared with {}.", countries.join(", ")));
         sentences.extend(queued::describe_recipients(&object.queued).iter().map(|text| format!("It is {text}.")));
     }
 

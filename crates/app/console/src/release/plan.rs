@@ -13,7 +13,7 @@ use cresset_ui::{FormFields, Page, PageResult, Pager, Viewer, render_with_status
 use super::options_form::{self, ReleaseFormChoices};
 use crate::navigation;
 use crate::objects::units::{self, UnitRow};
-use crate::operations::{HubPlan, PlannedObject, ReleasePlanView, UnitGroupDecision};
+use crate::operations::{HubPlan, NEEDS_APPROVAL, PlannedObject, ReleasePlanView, UnitGroupDecision};
 
 #[derive(Template)]
 #[template(path = "release/plan.html")]
@@ -53,7 +53,7 @@ const TITLES_MAX: usize = 3;
 
 /// What a person must know before they release a plan.
 struct PlanSummary {
-    /// The title of its object, or the number of its objects.
+    /// The title of its object, if it has only one.
     subject: String,
     /// The strictest label of the parts that leave.
     tlp: Option<Tlp>,
@@ -86,7 +86,7 @@ impl PlanSummary {
         };
         let subject = match objects {
             [object] => units::format_heading(context, &object.view),
-            several => format!("A file with {}", format_count_with_noun(several.len(), "object")),
+            _ => "What is shared".to_owned(),
         };
         let tlp = objects.iter().filter_map(find_strictest_released_tlp).max();
         Self { subject, tlp, exceptions: exceptions.into_iter().map(with_titles).collect() }
@@ -132,13 +132,14 @@ fn list_exceptions(object: &PlannedObject, recipients: &BTreeSet<&str>) -> Vec<S
 
 /// Counts the units that a hub does not get as they are, by their fate and its reason.
 fn count_exceptional_units(hub: &HubPlan) -> BTreeMap<(&'static str, String), usize> {
-    let is_exceptional = |outcome: &&UnitGroupDecision| !outcome.is_released || !outcome.changes.is_empty();
     let mut counts = BTreeMap::new();
-    for outcome in hub.outcomes.iter().filter(is_exceptional) {
-        let key = if outcome.is_released {
-            ("will be changed for", outcome.changes.join(", "))
-        } else {
-            ("will be withheld from", outcome.describe_rule())
+    for outcome in &hub.outcomes {
+        // An approval delays a part, and leaves it as it is.
+        let changes = Vec::from_iter(outcome.changes.iter().copied().filter(|change| *change != NEEDS_APPROVAL));
+        let key = match outcome.is_released {
+            true if changes.is_empty() => continue,
+            true => ("will be changed for", changes.join(", ")),
+            false => ("will be withheld from", outcome.describe_rule()),
         };
         *counts.entry(key).or_default() += outcome.units.len();
     }
