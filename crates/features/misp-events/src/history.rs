@@ -97,7 +97,7 @@ impl ElementHistory {
 }
 
 impl EventHistory {
-    /// Adds the next version, [prepared for a server](ServedEvent::prepare_for_server); no portions if the reader sees nothing of it.
+    /// Adds the next version, prepared for a server; no portions if the reader sees nothing of it.
     ///
     /// Tags are removed later only if the version `was_fetched` by this reader: a MISP that stores an event for the first time attaches
     /// even the tags that are marked as deleted.
@@ -410,7 +410,7 @@ struct OutlineElement {
 }
 
 impl EventOutline {
-    /// The outline of an event whose portions are [prepared for a server](ServedEvent::prepare_for_server).
+    /// The outline of an event whose portions are prepared for a server.
     pub fn of(portions: impl Iterator<Item = ServedEvent>) -> Self {
         let mut outline = Self::default();
         for portion in portions {

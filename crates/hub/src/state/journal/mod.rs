@@ -1,7 +1,7 @@
 //! The journal: a second copy of the rows and files that hold restrictions. It is kept in the anti-rollback fence directory and
 //! in each backup directory, to survive a restore.
 //!
-//! Features do not call it. It observes writes to the tables that are declared as journaled and to [`FILES`], and gives each
+//! Features do not call it. It observes writes to the tables that are declared as journaled and to `FILES`, and gives each
 //! change a revision, which it also stores in the database. At the start, an entry with a higher revision than the database's is a
 //! change that a restore has undone, and is written back before any service reads it (`protocol-spec/08-storage.md`, 8.12).
 
