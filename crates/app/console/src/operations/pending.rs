@@ -37,7 +37,7 @@ pub(crate) struct PendingPlan {
     pub(crate) objects: Vec<PendingObject>,
     /// What its objects would wait for.
     pub(crate) causes: BTreeSet<String>,
-    /// The counts of its objects' outcomes, in words.
+    /// One line that counts its objects by outcome, as `cresset publish` prints it.
     pub(crate) totals: String,
 }
 
