@@ -16,7 +16,6 @@ use axum::http::StatusCode;
 use cresset_control::policy::AdoptPolicyRequest;
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestPermission::{Cleared, Publishes};
-use cresset_gateway::submissions::NewSubmission;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -74,10 +73,11 @@ impl Bench {
         let object = ObjectUuid::parse_hyphenated(&uuid(number)).unwrap();
         let version = ObjectVersion(1_790_000_000);
         let media_type = self.hub.node.services.publisher.find_format(None).media_type();
-        let new = NewSubmission { media_type, object, version, title: "Submitted".into() };
         let by = self.account(AccountKind::Constituent, &[]);
-        let number = self.hub.node.submissions.submit(&by, new, event(number, tlp, &[""]).into_bytes()).unwrap();
-        format!("/release/contributions/{}", number.0)
+        let new = by.describe_contribution(media_type, (object, version), "Submitted".into());
+        let id =
+            self.hub.node.services.publisher.submit_contribution(new, event(number, tlp, &[""]).as_bytes()).unwrap();
+        format!("/release/contributions/{id}")
     }
 
     /// The decision record of a stored object.

@@ -403,6 +403,7 @@ mod tests {
                 received: 1,
                 own: 2,
                 held: 1,
+                contributions: 0,
                 overdue: 1,
                 oldest: Some(UnixSeconds(1_790_000_000)),
             },

@@ -141,7 +141,6 @@ impl ReplicaView {
     fn reload_changed_state(&self) -> Result<(), Box<dyn std::error::Error>> {
         if self.pending.drafts.swap(false, Ordering::SeqCst) {
             self.node.contributions.queue.drop_cached_index();
-            self.node.submissions.invalidate_index();
         }
         if self.pending.files.swap(false, Ordering::SeqCst) {
             self.features.context.accounts.reload()?;

@@ -13,7 +13,6 @@ use cresset_control::ControlServices;
 use cresset_gateway::HubInfo;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::storage::GatewayStorage;
-use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::startup::{self, HubDependencies, HubServices};
 use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::{MonotonicClock, monotonic_clock, system_clock};
@@ -30,7 +29,6 @@ pub(crate) struct Node {
     /// MISP events that accounts have drafted or submitted.
     pub(crate) contributions: Arc<Contributions>,
     /// Documents that accounts have submitted in other formats.
-    pub(crate) submissions: Arc<SubmissionQueue>,
     pub(crate) attachments: Arc<AttachmentService>,
     /// The plans that were made in the console.
     pub(crate) pending: Arc<PendingPlans>,
@@ -60,6 +58,8 @@ impl Node {
         )
         .await?;
         let node = Self::from_services(config, services, &drafts);
+        node.contributions.migrate_submitted_events(&GatewayStorage::from_hub(&node.services))?;
+
         // Not fatal, because a hub must start even on a full disk. Until this succeeds, changes to those events need an operator.
         if let Err(error) = node.contributions.migrate_legacy_owners(&GatewayStorage::from_hub(&node.services)) {
             tracing::error!(%error, "cannot register the owners of earlier MISP events; the next start tries again");
@@ -86,15 +86,14 @@ impl Node {
         let contributions =
             Arc::new(Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue));
         drafts.attach(&contributions);
-        let submissions = Arc::new(SubmissionQueue::new(&services));
         let attachments = Arc::new(AttachmentService::new(&services, &config.attachments, &config.hub.data_dir));
-        let control = ControlServices::new(&services, &contributions, &submissions, &attachments);
-        Self { control, contributions, submissions, attachments, pending: Arc::default(), services }
+        let control = ControlServices::new(&services, &contributions, &attachments);
+        Self { control, contributions, attachments, pending: Arc::default(), services }
     }
 
     /// Stops every task and waits until the database is closed.
     pub(crate) async fn stop(self) {
-        drop((self.control, self.contributions, self.submissions, self.attachments, self.pending));
+        drop((self.control, self.contributions, self.attachments, self.pending));
         self.services.stop().await;
     }
 }
@@ -121,4 +120,6 @@ pub(crate) enum StartError {
     Config(#[from] ConfigError),
     #[error(transparent)]
     Hub(#[from] startup::StartError),
+    #[error("cannot move the submitted MISP events into the waiting room: {0}")]
+    Migration(#[from] cresset_misp::contributions::ContributionError),
 }

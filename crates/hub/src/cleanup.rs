@@ -1,4 +1,4 @@
-//! Removes the review cases, held publishes and sightings of erased versions. Gateways use their own [`Follower`].
+//! Removes what waits of erased versions, and their sightings. Gateways use their own [`Follower`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,6 +25,13 @@ fn clean_up_erased_versions(publisher: &Publisher, changes: &[Change]) -> Result
 
     for record in erased.iter().filter(|record| record.origin == publisher.me()) {
         publisher.end_waiting(&record.object.uuid, record.object.version)?;
+    }
+
+    // An account may have handed in a copy of anybody's object.
+    for record in &erased {
+        let mut copies = publisher.review().find_contributions(&record.object.uuid)?;
+        copies.retain(|(_, copy)| copy.version <= record.object.version);
+        publisher.review().remove_waiting(&copies)?;
     }
 
     // Sightings belong to the whole object, so they stay while a later version is live.

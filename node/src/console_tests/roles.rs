@@ -106,10 +106,10 @@ async fn an_approver_sees_what_a_submission_would_replace() {
     let node = &bench.hub.node;
     let object = ObjectUuid::parse_hyphenated(&uuid(2)).unwrap();
     let version = ObjectVersion(1);
-    let new =
-        NewSubmission { media_type: cresset_interop::stix::STIX_MEDIA_TYPE, object, version, title: "STIX".into() };
     let by = bench.account(AccountKind::Constituent, &[]);
-    let number = node.submissions.submit(&by, new, bundle(2, "2026-03-09T12:00:00.000Z").into_bytes()).unwrap().0;
+    let new = by.describe_contribution(cresset_interop::stix::STIX_MEDIA_TYPE, (object, version), "STIX".into());
+    let document = bundle(2, "2026-03-09T12:00:00.000Z");
+    let number = node.services.publisher.submit_contribution(new, document.as_bytes()).unwrap();
     let page = async || operator.get(&format!("/release/contributions/{number}")).await.text();
     assert!(!page().await.contains("would replace"));
 

@@ -220,3 +220,22 @@ async fn a_case_names_only_the_hubs_of_its_plan() {
     let page = author.get(author.get(&object).await.header("location")).await.text();
     assert!(page.contains("<dt>Who can read it</dt><dd><b>Austria, Estonia</b>"), "{page}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_correction_with_every_hub_unticked_goes_to_none() {
+    let bench = Bench::start().await;
+    let author = bench.person(&[Publishes]).await;
+    bench.publish(event(1, "amber", &[""]), 0).await;
+    let first = bench.record(1).unwrap();
+    assert_eq!(first.groups_of_recipients().len(), 1);
+
+    let editor = author.follow("/write", &[("correct", &uuid(1))]).await;
+    let ticked = submit_editor(&author, &editor, &[("title", "Corrected"), ("label", "amber")]).await;
+    let plan = author.submit(&ticked, &[("action", "plan"), ("hold", "0")]).await;
+    let digest = author.digest(&plan).await;
+    author.submit(&plan, &[("action", "release"), ("digest", &digest), ("once", "1")]).await;
+
+    let second = bench.record(1).unwrap();
+    assert!(second.version > first.version);
+    assert!(second.groups_of_recipients().is_empty());
+}

@@ -95,7 +95,6 @@ impl Features {
 
         // The context is the features' shared access to the core and to user accounts.
         let context = GatewayContext {
-            submissions: node.submissions.clone(),
             public_url: national.url.clone(),
             ..GatewayContext::new(services, accounts.clone(), national.default_pap.clone())
         };
@@ -128,7 +127,6 @@ impl Features {
         // A search for a person's data, and its erasure, must reach everything in this list.
         let mut data: Vec<Arc<dyn GatewayData>> = vec![
             misp.clone(),
-            node.submissions.clone(),
             intelmq.clone(),
             siem.clone(),
             matching.clone(),

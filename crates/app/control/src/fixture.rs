@@ -6,7 +6,6 @@ use std::sync::Arc;
 use cresset_attachments::{AttachmentService, AttachmentsConfig};
 use cresset_gateway::HubInfo;
 use cresset_gateway::storage::GatewayStorage;
-use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::config::HubConfig;
 use cresset_hub::startup::fixture::TestHub;
 use cresset_misp::contributions::Contributions;
@@ -34,8 +33,7 @@ impl TestNode {
         let contributions = Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue);
         let attachments =
             Arc::new(AttachmentService::new(services, &AttachmentsConfig::default(), &hub.config.data_dir));
-        let queue = Arc::new(SubmissionQueue::new(services));
-        let control = ControlServices::new(services, &Arc::new(contributions), &queue, &attachments);
+        let control = ControlServices::new(services, &Arc::new(contributions), &attachments);
         Self { control, hub }
     }
 }

@@ -53,7 +53,6 @@ use std::sync::Arc;
 use cresset_api::orders::OperatorActionLog;
 use cresset_api::plans::PlanApprovalService;
 use cresset_attachments::AttachmentService;
-use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::startup::HubServices;
 use cresset_misp::contributions::Contributions;
 
@@ -108,7 +107,6 @@ impl ControlServices {
     pub fn new(
         services: &HubServices,
         contributions: &Arc<Contributions>,
-        queue: &Arc<SubmissionQueue>,
         attachments: &Arc<AttachmentService>,
     ) -> Self {
         // Each service holds its own handles to the parts of the hub that it uses.
@@ -178,8 +176,6 @@ impl ControlServices {
                 ingest: services.ingest.clone(),
                 sync: sync(),
                 lifecycle: lifecycle(),
-                contributions: contributions.clone(),
-                submissions: queue.clone(),
                 history: services.history.clone(),
                 replication: services.replication.clone(),
                 sign_us: services.sign_us.clone(),
@@ -212,7 +208,6 @@ impl ControlServices {
                 log: log(),
                 publisher: publisher(),
                 contributions: contributions.clone(),
-                submissions: queue.clone(),
                 action_log: orders(),
             },
             leave: DepartureService {

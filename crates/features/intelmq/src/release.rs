@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::{Account, Organisation};
-use cresset_gateway::submissions::NewSubmission;
 use cresset_hub::access::{AccessAction, AccountId};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::jobs::Next;
@@ -136,11 +135,9 @@ impl SpoolPublisher {
         }
 
         // It could not be published directly, so leave it to an operator.
-        let version = ObjectVersion(seal.time.0);
-        let submission =
-            NewSubmission { media_type: INTELMQ_MEDIA_TYPE, object: seal.uuid, version, title: batch.title() };
-        block_in_place(|| self.context.submissions.submit(&account, submission, Arc::unwrap_or_clone(document)))
-            .map(drop)
+        let new =
+            account.describe_contribution(INTELMQ_MEDIA_TYPE, (seal.uuid, ObjectVersion(seal.time.0)), batch.title());
+        block_in_place(|| self.context.publisher.submit_contribution(new, &document)).map(drop)
     }
 
     /// Publishes a batch. Returns `false` if it needs review, because the account or the content does not qualify.

@@ -141,7 +141,7 @@ async fn acknowledged_events_outlast_a_restart_encrypted_and_are_published_once(
     let storage = &hub.test.context.storage;
     assert!(
         storage.queue(Table::IntelMqSpool).load_entries().unwrap().is_empty()
-            && storage.queue(Table::Submissions).load_entries().unwrap().is_empty()
+            && hub.test.context.publisher.review().list_contributions().unwrap().is_empty()
     );
 }
 
@@ -176,11 +176,11 @@ async fn a_contributors_events_wait_for_an_operator() {
     assert_eq!(post(&[TestPermission::Contributes], "").await, StatusCode::ACCEPTED);
     hub.release().await;
     assert_eq!(hub.get("").await.text(), "");
-    let GatewayContext { submissions, storage, .. } = &hub.test.context;
-    let [(number, _)] = &submissions.list_pending().unwrap()[..] else { panic!("one batch must wait") };
+    let GatewayContext { publisher, storage, .. } = &hub.test.context;
+    let [(number, _)] = &publisher.review().list_contributions().unwrap()[..] else { panic!("one batch must wait") };
     assert_eq!(storage.contribution_queue().load_entries().unwrap(), [], "MISP's queue must not see it");
-    submissions.publish(Some(1), *number, PublishQuery::default()).await.unwrap();
-    assert_eq!((ports(&hub.get("").await), submissions.list_pending().unwrap().len()), (vec![1], 0));
+    publisher.publish_contribution(Some(1), number.0, PublishQuery::default()).await.unwrap();
+    assert_eq!((ports(&hub.get("").await), publisher.review().list_contributions().unwrap().len()), (vec![1], 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -292,9 +292,9 @@ async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards
     events[6]["source.ip"] = json!("203.0.113.77");
     hub.post("", json!(events)).await;
     hub.release().await;
-    let submissions = &hub.test.context.submissions;
+    let publisher = &hub.test.context.publisher;
     let value = "203.0.113.77".to_owned();
-    let subjects = hub.test.context.subjects.with_gateways(vec![submissions.clone()]);
+    let subjects = &hub.test.context.subjects;
     let find = SubjectFindRequest { value: value.clone(), rest: RemainderAction::Withdraw, from: None };
     let items = cresset_tasks::block_in_place(|| subjects.search_for_value(&find)).unwrap().items.into_iter().collect();
     let erase = SubjectEraseRequest {
@@ -307,10 +307,10 @@ async fn an_erased_person_leaves_a_contribution_alone_and_is_rejected_afterwards
     assert!(
         cresset_tasks::block_in_place(|| subjects.erase_or_correct_value(&erase, 1_001)).unwrap().items[0].keeps_rest
     );
-    let [(number, _)] = submissions.list_pending().unwrap().try_into().unwrap();
-    let rest = String::from_utf8(submissions.read_document(number).unwrap()).unwrap();
+    let [(number, _)] = publisher.review().list_contributions().unwrap().try_into().unwrap();
+    let rest = String::from_utf8(publisher.review().load_document(number).unwrap().unwrap().to_vec()).unwrap();
     assert!(rest.matches("source.port").count() == 199 && !rest.contains("113.77"));
-    assert!(submissions.publish(Some(1_001), number, Default::default()).await.unwrap().1.is_some());
+    assert!(publisher.publish_contribution(Some(1_001), number.0, Default::default()).await.unwrap().1);
 
     let receipt = hub.post("", json!(events)).await.json();
     assert_eq!((&receipt["accepted"], &receipt["errors"][0]["event"]), (&json!(199), &json!(7)), "{receipt}");

@@ -65,6 +65,9 @@ pub(super) fn move_to_waiting_room(publisher: &Publisher) -> Result<Vec<u8>, Sto
         store.queues.skip_numbers_up_to(Queue::Review, *last)?;
     }
 
+    // A crash may have come between adding a hold's entries and removing it.
+    let moved = BTreeSet::from_iter(publisher.review().list_unsent()?.iter().filter_map(|(_, entry)| entry.former_id));
+
     for (number, held) in holds {
         let packed = match store.queues.document(Queue::Hold, number) {
             // Its key was destroyed when it was released or cancelled.
@@ -73,6 +76,7 @@ pub(super) fn move_to_waiting_room(publisher: &Publisher) -> Result<Vec<u8>, Sto
         };
 
         match packed.as_ref().and_then(|packed| convert_hold(publisher, number, &held, packed)) {
+            Some(_) if moved.contains(&number.0) => {}
             Some(entries) => drop(publisher.review().add_waiting(&entries)?),
             None => tracing::error!(number = number.0, "a publish on hold cannot be read; publish it again"),
         }
@@ -120,7 +124,7 @@ fn convert_hold<'d>(
             hubs: held.hubs.clone(),
             approval: first_person.map(|user| saved.approval(plan.roster, user, &held.approvers)),
             position,
-            hold_number: Some(number.0),
+            former_id: Some(number.0),
             destroy_by: find_destruction_deadline(&saved.table),
             ..Waiting::new((saved.table.object, saved.table.version), order, held.since)
         };
@@ -141,7 +145,7 @@ fn find_embargoed_versions(publisher: &Publisher) -> Result<Vec<(Waiting, &'stat
             let Some(table) = load_release_table(catalog, &record)? else { continue };
             let end = table.container_class().and_then(|class| table.classes.get(class as usize)?.not_before);
             let Some(end) = end.filter(|end| table.situation.now < *end) else { continue };
-            if !table.groups_of_recipients().is_empty() {
+            if !table.groups_of_recipients().is_empty() || has_stored_entry(publisher, &table.object)? {
                 continue;
             }
 
@@ -156,4 +160,8 @@ fn find_embargoed_versions(publisher: &Publisher) -> Result<Vec<(Waiting, &'stat
         }
     }
     Ok(entries)
+}
+
+fn has_stored_entry(publisher: &Publisher, object: &ObjectUuid) -> Result<bool, StoreError> {
+    Ok(publisher.review().find_waiting(object)?.iter().any(|(_, waiting)| waiting.is_stored))
 }

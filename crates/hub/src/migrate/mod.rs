@@ -5,6 +5,7 @@
 
 pub(crate) mod holds;
 pub(crate) mod refusals;
+mod submissions;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use crate::tables::{self, Table};
 use crate::withdrawal::Withdrawals;
 
 /// Add a new repair at the end.
-const MIGRATIONS: [Migration; 6] = [
+const MIGRATIONS: [Migration; 7] = [
     Migration { marker: Table::LogSizesAtUpgrade, repair: Repair::AtStart(record_log_sizes) },
     Migration { marker: Table::SuppressionsBackfilled, repair: Repair::AtStart(suppress_withdrawn_copies) },
     Migration { marker: Table::CascadeRewound, repair: Repair::AtStart(rewind_cascade) },
@@ -32,6 +33,10 @@ const MIGRATIONS: [Migration; 6] = [
     Migration {
         marker: Table::HoldsMoved,
         repair: Repair::AtStart(|migrator| holds::move_to_waiting_room(&migrator.publisher)),
+    },
+    Migration {
+        marker: Table::SubmissionsMoved,
+        repair: Repair::AtStart(|migrator| submissions::move_to_waiting_room(&migrator.publisher)),
     },
 ];
 

@@ -68,6 +68,7 @@ pub use self::plan::planner::{list_possible_recipients, parse_and_plan, plan_alr
 pub use self::plan::saved_plan::{self, ApprovedPlan, replan_and_require_unchanged};
 pub use self::request::PublishDocument;
 pub use self::revise::policy_change::PolicyEffects;
+pub use api::contributions::NewContribution;
 pub use api::drafts::DraftBase;
 pub use api::gateways::KnownVersion;
 pub use api::owners::OwnershipClaim;
@@ -131,6 +132,8 @@ pub struct ReleaseObstacle {
 struct RoomCoordinator {
     /// Held from the decision on an object until its entries are up to date.
     locks: ObjectLocks,
+    /// Held while a contribution is published or rejected, so that it is never both.
+    contributions: ObjectLocks,
     /// Notified when something is added that leaves by itself.
     changed: Notify,
     /// Lists whether each account is enabled, by its user number.

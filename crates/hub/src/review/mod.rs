@@ -29,7 +29,7 @@ pub use report::{HeldByRule, SourceBacklog, summarise_by_source};
 pub use room::{Numbered, WAITING_MAX, WAITING_PER_SOURCE_MAX, mark_reviewed};
 pub(crate) use room::{RESTORED, is_reviewed, stop_restored_entries};
 pub(crate) use waiting::DISTRIBUTION;
-pub use waiting::{Cause, RuleQuestion, Waiting};
+pub use waiting::{Cause, Contributor, RuleQuestion, Waiting};
 
 const CASES_MAX: usize = 250_000;
 /// The most cases from one log, so that no hub can fill another's queue.
@@ -55,6 +55,8 @@ pub(crate) struct WaitingIndex {
     by_source: BTreeMap<String, BTreeSet<QueueNumber>>,
     /// Those that leave by themselves, and when.
     times: BTreeMap<QueueNumber, UnixSeconds>,
+    /// The contributions by their ids, each with its number and object.
+    contributions: BTreeMap<u64, (QueueNumber, ObjectUuid, Contributor)>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -104,6 +106,11 @@ impl ReviewQueueCase {
         }
     }
 
+    /// `None` unless it is a contribution.
+    pub fn contributor(&self) -> Option<Contributor> {
+        if let Self::Own(waiting) = self { waiting.contributor() } else { None }
+    }
+
     /// The object that it is about.
     pub const fn object(&self) -> (ObjectUuid, ObjectVersion) {
         match self {
@@ -145,6 +152,8 @@ pub struct ReviewBacklog {
     pub own: u64,
     /// Local objects that leave by themselves, or were meant to.
     pub held: u64,
+    /// What accounts have submitted.
+    pub contributions: u64,
     /// Overdue cases of both kinds.
     pub overdue: u64,
     /// When the oldest case was opened.
@@ -160,6 +169,10 @@ pub fn count_backlog(queue: &ReviewQueue) -> Result<ReviewBacklog, StoreError> {
             ReviewQueueCase::Received(_) => backlog.received += 1,
             ReviewQueueCase::Own(ref waiting) if waiting.leaves_at().is_some() || waiting.held_until().is_some() => {
                 backlog.held += 1;
+                continue;
+            }
+            ReviewQueueCase::Own(_) if case.contributor().is_some() => {
+                backlog.contributions += 1;
                 continue;
             }
             ReviewQueueCase::Own(_) => backlog.own += 1,

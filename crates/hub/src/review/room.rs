@@ -7,7 +7,7 @@ use cresset_provenance::queues::{NewQueueEntry, Queue, QueueNumber};
 use cresset_provenance::{Store, StoreError};
 use zeroize::Zeroizing;
 
-use super::{CASES_MAX, ReviewQueue, ReviewQueueCase, Waiting, WaitingIndex, load_cases};
+use super::{CASES_MAX, Contributor, ReviewQueue, ReviewQueueCase, Waiting, WaitingIndex, load_cases};
 use crate::tables::Table;
 
 /// The most objects that wait. The rest of the queue is for other hubs' objects.
@@ -33,10 +33,45 @@ impl ReviewQueue {
         Ok(self.list_waiting()?.into_iter().filter(|(_, waiting)| waiting.is_unsent()).collect())
     }
 
-    /// The entries about one object, oldest first.
+    /// The entries about one object, oldest first. A contribution reserves no UUID, and so is not among them.
     pub fn find_waiting(&self, uuid: &ObjectUuid) -> Result<Vec<Numbered>, StoreError> {
-        let numbers = self.with_index(|index| index.numbers.get(uuid).cloned().unwrap_or_default())?;
+        Ok(self.find_entries(uuid)?.into_iter().filter(|(_, waiting)| waiting.contributor().is_none()).collect())
+    }
+
+    /// The contributions with this UUID, of all organisations.
+    pub fn find_contributions(&self, uuid: &ObjectUuid) -> Result<Vec<Numbered>, StoreError> {
+        Ok(self.find_entries(uuid)?.into_iter().filter(|(_, waiting)| waiting.contributor().is_some()).collect())
+    }
+
+    /// The contribution that one organisation has submitted with this UUID.
+    pub fn find_contribution_of(
+        &self,
+        uuid: &ObjectUuid,
+        organisation: &ObjectUuid,
+    ) -> Result<Option<Numbered>, StoreError> {
+        let is_own = |contributor: Contributor| contributor.organisation == *organisation;
+        Ok(self.find_entries(uuid)?.into_iter().rfind(|(_, waiting)| waiting.contributor().is_some_and(is_own)))
+    }
+
+    fn find_entries(&self, uuid: &ObjectUuid) -> Result<Vec<Numbered>, StoreError> {
+        self.load_waiting(self.with_index(|index| index.numbers.get(uuid).cloned().unwrap_or_default())?)
+    }
+
+    pub(crate) fn find_contribution(&self, id: u64) -> Result<Option<Numbered>, StoreError> {
+        let number = self.with_index(|index| index.contributions.get(&id).map(|(number, ..)| *number))?;
+        Ok(self.load_waiting(number)?.pop())
+    }
+
+    /// All contributions, by id.
+    pub fn list_contributions(&self) -> Result<Vec<Numbered>, StoreError> {
+        let numbers =
+            self.with_index(|index| Vec::from_iter(index.contributions.values().map(|(number, ..)| *number)))?;
         self.load_waiting(numbers)
+    }
+
+    /// The object and sender of each contribution, without reading its entry.
+    pub(crate) fn list_contributors(&self) -> Result<Vec<(ObjectUuid, Contributor)>, StoreError> {
+        self.with_index(|index| index.contributions.values().map(|&(_, object, by)| (object, by)).collect())
     }
 
     /// The newest version of an object that is published and has not left.
@@ -106,7 +141,7 @@ impl ReviewQueue {
     }
 
     /// Removes entries, and destroys their documents.
-    pub(crate) fn remove_waiting(&self, entries: &[Numbered]) -> Result<(), StoreError> {
+    pub fn remove_waiting(&self, entries: &[Numbered]) -> Result<(), StoreError> {
         if entries.is_empty() {
             return Ok(());
         }
@@ -154,6 +189,9 @@ fn insert_into_index(index: &mut WaitingIndex, number: QueueNumber, waiting: &Wa
     if let Some(source) = quota_holder(waiting) {
         index.by_source.entry(source.to_owned()).or_default().insert(number);
     }
+    if let Some(contributor) = waiting.contributor() {
+        index.contributions.insert(waiting.publish_id(number), (number, waiting.uuid, contributor));
+    }
     match waiting.leaves_at() {
         Some(time) => index.times.insert(number, time),
         None => index.times.remove(&number),
@@ -162,6 +200,13 @@ fn insert_into_index(index: &mut WaitingIndex, number: QueueNumber, waiting: &Wa
 
 fn remove_from_index(index: &mut WaitingIndex, number: QueueNumber, waiting: &Waiting) {
     index.times.remove(&number);
+    if waiting.contributor().is_some() {
+        // After an interrupted migration, two entries may briefly have one id.
+        let id = waiting.publish_id(number);
+        if index.contributions.get(&id).is_some_and(|(indexed, ..)| *indexed == number) {
+            index.contributions.remove(&id);
+        }
+    }
     if let Some(numbers) = quota_holder(waiting).and_then(|source| index.by_source.get_mut(source)) {
         numbers.remove(&number);
     }

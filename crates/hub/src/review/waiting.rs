@@ -11,6 +11,7 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Pap, Tlp};
 use cresset_provenance::queues::QueueNumber;
 use minicbor::{Decode, Encode};
 
+use crate::access::AccountId;
 use crate::catalog::CatalogSummary;
 use crate::order::{EventAmendment, PublishParameters, Terms};
 use crate::text::format_utc_time;
@@ -76,9 +77,9 @@ pub struct Waiting {
     /// It has no document, and stands for the stored version.
     #[cbor(n(17), skip_if = "Not::not")]
     pub is_stored: bool,
-    /// Its number in the queue of holds of an earlier release.
+    /// Its number in an earlier release's queue of holds or contributions.
     #[n(21)]
-    pub(crate) hold_number: Option<u64>,
+    pub(crate) former_id: Option<u64>,
     /// What it has inherited, and what its successor inherits.
     #[n(20)]
     pub(crate) terms: Option<Box<Terms>>,
@@ -139,6 +140,23 @@ pub enum Cause {
     /// It is kept, and the rule with this id would now share it.
     #[n(9)]
     Share(#[n(0)] String),
+    /// An account that may not publish it has submitted it. No other cause goes with this one.
+    #[n(10)]
+    Contribution(#[n(0)] Contributor),
+}
+
+/// Who has submitted a contribution, and what it takes of their quota.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Contributor {
+    #[n(0)]
+    pub organisation: ObjectUuid,
+    #[n(1)]
+    pub account: AccountId,
+    #[n(2)]
+    pub(crate) bytes: u64,
+    /// Whether, when submitted, it would have replaced another owner's STIX object.
+    #[n(3)]
+    pub(crate) is_contested: bool,
 }
 
 impl Cause {
@@ -155,6 +173,7 @@ impl Cause {
             Self::Withdrawn => "withdrawn".to_owned(),
             Self::Recall(rule) => format!("recall:{rule}"),
             Self::Share(rule) => format!("share:{rule}"),
+            Self::Contribution(_) => "contribution".to_owned(),
         }
     }
 
@@ -170,6 +189,7 @@ impl Cause {
             Self::Withdrawn => "its earlier version was withdrawn".to_owned(),
             Self::Recall(rule) => format!("went to hubs that the rule `{rule}` excludes"),
             Self::Share(rule) => format!("is kept, and the rule `{rule}` would share it"),
+            Self::Contribution(_) => "an account has submitted it".to_owned(),
         }
     }
 
@@ -219,7 +239,7 @@ impl Waiting {
             destroy_by: None,
             floor: None,
             is_stored: false,
-            hold_number: None,
+            former_id: None,
             terms: None,
             outline: None,
         }
@@ -252,7 +272,15 @@ impl Waiting {
 
     /// Whether somebody has published it, and none of it has left.
     pub fn is_unsent(&self) -> bool {
-        !self.causes.is_empty() && !self.is_stored && !self.causes.contains(&Cause::Saved)
+        !self.causes.is_empty()
+            && !self.is_stored
+            && !self.causes.contains(&Cause::Saved)
+            && self.contributor().is_none()
+    }
+
+    /// `None` unless it is a contribution.
+    pub fn contributor(&self) -> Option<Contributor> {
+        if let [Cause::Contribution(contributor)] = self.causes[..] { Some(contributor) } else { None }
     }
 
     /// The end of its hold window, if it has one.
@@ -271,9 +299,9 @@ impl Waiting {
         self.causes.push(Cause::Stopped(reason.to_owned()));
     }
 
-    /// The id that `publish undo` takes, given its own number. All objects of a publish have the same.
+    /// The id that `publish undo` and `review contribution` take, given its own number. All objects of a publish have the same.
     pub fn publish_id(&self, number: QueueNumber) -> u64 {
-        self.hold_number.unwrap_or(number.0.saturating_sub(self.position))
+        self.former_id.unwrap_or(number.0.saturating_sub(self.position))
     }
 
     /// The options with what they have changed in the document.

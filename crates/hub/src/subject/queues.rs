@@ -9,6 +9,7 @@ use crate::error::ServiceError;
 use crate::publish::Publisher;
 use crate::publish::erasure::{ErasureMethod, ValueEraser, matches_top_level_fields};
 use crate::publish::revise::revision;
+use crate::review::Cause;
 use crate::sightings::{self, SightingReporter};
 
 /// A callback that receives each item containing the value, and returns whether to erase it.
@@ -36,7 +37,8 @@ fn search_and_redact_waiting(
 
         // The value may be in the document, or only in the title of the entry.
         let document = publisher.review().load_document(*number)?.filter(|document| needle.is_in_document(document));
-        if document.is_none() && !needle.is_in_text(&waiting.title) {
+        let is_in_title = needle.is_in_text(&waiting.title);
+        if document.is_none() && !is_in_title {
             continue;
         }
 
@@ -45,19 +47,24 @@ fn search_and_redact_waiting(
         stored.retain(|record| record.object.version >= waiting.version);
         let is_unshared = are_unshared_copies(publisher.catalog(), &stored)?;
         let rest = match document {
-            Some(document) if is_unshared => {
+            Some(document) if is_unshared && !is_in_title => {
                 redact_queued_document(publisher, waiting.order.media_type.as_deref(), &document, needle)
             }
             _ => None,
         };
 
-        let kind = if waiting.causes.is_empty() { "review case" } else { "publish on hold" };
-        if !visit(SubjectDataItem::new(kind, number.0, Some(&waiting.uuid)).with_rest_kept(rest.is_some()))? {
+        let (kind, id) = match waiting.causes[..] {
+            [] => ("review case", number.0),
+            [Cause::Contribution(_)] => ("contribution", waiting.publish_id(*number)),
+            _ => ("publish on hold", number.0),
+        };
+        if !visit(SubjectDataItem::new(kind, id, Some(&waiting.uuid)).with_rest_kept(rest.is_some()))? {
             continue;
         }
-        match rest {
-            Some(rest) => publisher.replace_waiting_document(&entry, rest)?,
-            None => publisher.review().remove_waiting(&[entry])?,
+        match (rest, waiting.contributor()) {
+            (Some(rest), Some(contributor)) => publisher.replace_contribution(entry.1, contributor, &rest)?,
+            (Some(rest), None) => publisher.replace_waiting_document(&entry, rest)?,
+            (None, _) => publisher.review().remove_waiting(&[entry])?,
         }
     }
     Ok(())

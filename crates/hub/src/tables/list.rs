@@ -200,8 +200,6 @@ tables! {
         ErasedByFeature,
         RolledBack("people must repeat the changes that they made since the backup");
     SiemLedgers: Feature("siem/"), Absent("holds only UUIDs, counts, positions and the configured account"), Redone;
-    Submissions as "contributions that wait for an operator":
-        Queue("submissions"), ErasedByFeature, RolledBack("resend the contributions received since the backup");
     Subscriptions as "subscriptions changed in the console":
         Feature("private/subscriptions/"), ErasedByFeature, Journaled;
     TaxiiContents: Feature("private/taxii/contents/"), OnlyIds, Expendable;
@@ -296,6 +294,7 @@ tables! {
     /// Its replay shows that a restore undid a cancellation, so that the restored holds are stopped.
     CancelledHold: Hub("hold/last-cancelled"), OnlyIds, Journaled;
     HoldsMoved: Hub("hold/moved"), OnlyIds, Redone;
+    SubmissionsMoved: Hub("submissions-moved"), OnlyIds, Redone;
     FalsePositives: Hub("private/false-positives/"), OnlyIds, Journaled;
     FeedColumns:
         Hub("intake/feed-columns/"),

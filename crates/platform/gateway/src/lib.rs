@@ -34,7 +34,6 @@ mod router;
 mod routes;
 mod services;
 pub mod storage;
-pub mod submissions;
 pub mod work;
 
 pub use auth::RouteScopes;

@@ -13,7 +13,6 @@ use crate::accounts::Accounts;
 use crate::endings::EndingLedger;
 use crate::hub_info::HubInfo;
 use crate::storage::GatewayStorage;
-use crate::submissions::SubmissionQueue;
 
 /// The parts of the hub that gateways may use. A gateway keeps only those that it needs.
 #[derive(Clone)]
@@ -32,8 +31,6 @@ pub struct GatewayContext {
     pub sightings: Arc<SightingService>,
     /// The accounts that may call the API.
     pub accounts: Arc<Accounts>,
-    /// The queue of documents that await an operator's review.
-    pub submissions: Arc<SubmissionQueue>,
     /// Tells polling clients what has ended.
     pub endings: Arc<EndingLedger>,
     /// Handles for a gateway's private state.
@@ -76,7 +73,6 @@ impl GatewayContext {
             subjects: hub.subjects.clone(),
             sightings: hub.sightings.clone(),
             accounts: accounts.clone(),
-            submissions: Arc::new(SubmissionQueue::new(hub)),
             endings: Arc::new(EndingLedger::new(hub, accounts)),
             storage: GatewayStorage::from_hub(hub),
             public_url: None,

@@ -92,7 +92,7 @@ impl ServerTasks {
         Self { running: JoinSet::new(), stop: CancellationToken::new(), https_handle: axum_server::Handle::new() }
     }
 
-    /// Starts the tasks that maintain caches, extracts, submissions, the ballast, revocations and the service log.
+    /// Starts the tasks that maintain caches, extracts, the ballast, revocations and the service log.
     fn spawn_housekeeping(&mut self, node: &Node, features: &Features, extracting: BoxFuture<'static, ()>) {
         let context = &features.context;
         self.spawn_until_stopped(context.access.clone().run_eviction_loop().boxed());
@@ -102,8 +102,6 @@ impl ServerTasks {
         );
         let job = context.hub.create_job("unsaved revocations");
         self.spawn_until_stopped(context.accounts.clone().retry_unsaved_revocations(job).boxed());
-        let changes = context.access.follower("submissions");
-        self.spawn_until_stopped(context.submissions.clone().run_erased_copy_cleanup(changes).boxed());
         self.spawn_until_stopped(token::probe_token_periodically(node.control.status.clone()).boxed());
         self.spawn_until_stopped(service_log::log_warnings_periodically(node.control.status.clone()).boxed());
     }

@@ -86,15 +86,14 @@ async fn shows_stored_red(viewer: &Viewer, form: &FormFields) -> Result<bool, Pa
 pub(super) fn plan_draft_and_redirect(
     operations: &OperatorServices,
     reader: &Reader<'_>,
-    PublishDraft { document, mut query }: PublishDraft,
+    PublishDraft { document, query }: PublishDraft,
     layout: Option<ListLayout>,
     form: SourceForm,
     fields: &FormFields,
 ) -> Result<Response, ServiceError> {
     let names =
-        |list: Option<String>| list.iter().flat_map(|list| list.split_terminator(',')).map(str::to_owned).collect();
-    let drafted =
-        ReleaseOptions { to: names(query.to.take()), groups: names(query.group.take()), ..Default::default() };
+        |list: &Option<String>| list.iter().flat_map(|list| list.split_terminator(',')).map(str::to_owned).collect();
+    let drafted = ReleaseOptions { to: names(&query.to), groups: names(&query.group), ..Default::default() };
     let options = read_stored_options(fields).unwrap_or(drafted);
     let input = PlanInput { document, query, layout, form: Some(form), ..PlanInput::default() };
     let id = operations.releases.create_and_store_plan(reader, input, options)?;

@@ -7,9 +7,8 @@ use cresset_api::client::ControlClient;
 use cresset_api::output::publish;
 use cresset_api::{CommandResult, ExitCode, Output, Table, files};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
-use cresset_misp::contributions::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution};
 
-use super::ContributionResponse;
+use super::{ContributionList, ContributionResponse, ContributionSummary, PublishContribution, RefuseContribution};
 
 pub(crate) const EXAMPLES: &[&str] = &[
     "cresset review contribution list",

@@ -10,17 +10,15 @@ use cresset_api::caller::Caller;
 use cresset_api::orders::{OperatorActionLog, validate_operator_reason};
 use cresset_api::{Operation, Routes};
 use cresset_gateway::accounts::Accounts;
-use cresset_gateway::submissions::{Submission, SubmissionQueue};
 use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{PublishResponse, UnitLabel};
 use cresset_hub::publish::{Publisher, parse_and_mark_single_object};
-use cresset_misp::contributions::{
-    ContributionList, ContributionSummary, Contributions, PublishContribution, RefuseContribution,
-};
-use cresset_provenance::queues::QueueNumber;
+use cresset_hub::review::{Contributor, Numbered};
+use cresset_interop::misp::MISP_MEDIA_TYPE;
+use cresset_misp::contributions::Contributions;
 use serde::{Deserialize, Serialize};
 
 use crate::objects::label_unit;
@@ -31,10 +29,8 @@ use crate::review::cases::format_unit_value;
 pub struct ContributionService {
     pub(super) log: Arc<LocalLog>,
     pub(super) publisher: Arc<Publisher>,
-    /// The queue of contributed MISP events.
+    /// Tells the authors of MISP events what became of them.
     pub(super) contributions: Arc<Contributions>,
-    /// The queue of contributions in other formats. Ids are unique across both queues.
-    pub(super) submissions: Arc<SubmissionQueue>,
     pub(super) action_log: OperatorActionLog,
 }
 
@@ -69,9 +65,10 @@ pub(crate) fn routes(submissions: ContributionService, accounts: Arc<Accounts>) 
 impl ContributionService {
     /// Lists the pending contributions, oldest first.
     pub fn list_contributions(&self, accounts: &Accounts) -> Result<ContributionList, ServiceError> {
-        let mut contributions = self.contributions.summarise_submitted(accounts)?;
-        for (number, submission) in self.submissions.list_pending()? {
-            contributions.push(self.summarise_submission(accounts, number, submission)?);
+        let mut contributions = Vec::new();
+        for entry in self.publisher.review().list_contributions()? {
+            let Some(contributor) = entry.1.contributor() else { continue };
+            contributions.push(self.summarise(accounts, entry, contributor)?);
         }
         contributions.sort_by_key(|one| (one.since, one.id));
         Ok(ContributionList { contributions })
@@ -79,9 +76,14 @@ impl ContributionService {
 
     /// Returns a contribution with its document and units.
     pub fn load_contribution(&self, accounts: &Accounts, id: u64) -> Result<ContributionResponse, ServiceError> {
-        let (mut summary, native) = self.load_summary_and_document(accounts, id)?;
-        let replaces = self.find_objects_replaced_by(accounts, &summary, &native)?;
+        let (entry, contributor) = self.publisher.find_contribution(id)?;
+        let native = self.publisher.review().load_document(entry.0)?;
+        let native = native.ok_or_else(|| ServiceError::not_found("the contribution's document"))?.to_vec();
+
+        let mut summary = self.summarise(accounts, entry, contributor)?;
+        let replaces = self.find_objects_replaced_by(accounts, contributor, summary.media_type.as_deref(), &native)?;
         summary.taken |= replaces.iter().any(|replaced| replaced.foreign);
+
         let format = self.publisher.find_format(summary.media_type.as_deref());
         let object = parse_and_mark_single_object(&self.publisher, format, &native)?;
         let units = object.units.iter().enumerate();
@@ -99,13 +101,10 @@ impl ContributionService {
     fn find_objects_replaced_by(
         &self,
         accounts: &Accounts,
-        summary: &ContributionSummary,
+        contributor: Contributor,
+        media_type: Option<&str>,
         native: &[u8],
     ) -> Result<Vec<ReplacedObject>, ServiceError> {
-        // Find the contributing organisation. MISP events wait elsewhere, and are not found in this queue.
-        let submission = self.submissions.get(QueueNumber(summary.id))?;
-        let contributor = submission.map(|submission| Owner::Organisation(submission.organisation));
-
         // Owners are stored as ids, so prepare to look up their names.
         let accounts = accounts.snapshot();
         let membership = self.log.membership.snapshot();
@@ -113,7 +112,7 @@ impl ContributionService {
             accounts.all().map(|account| (account.organisation.uuid, &account.organisation.name)).collect();
 
         let mut replaced = Vec::new();
-        for content in self.publisher.find_replaced_content(summary.media_type.as_deref(), native)? {
+        for content in self.publisher.find_replaced_content(media_type, native)? {
             let owner = match content.owner {
                 Owner::Operator => "this hub's operators".to_owned(),
                 Owner::Hub(id) => membership.roster.hub(&id).map_or_else(|| id.to_string(), |hub| hub.domain.clone()),
@@ -122,29 +121,10 @@ impl ContributionService {
                     None => "a polled source or former account".to_owned(),
                 },
             };
-            let foreign = match contributor {
-                Some(contributor) => !contributor.may_change(content.owner),
-                // A MISP event replaces only itself, and its summary already says whether someone else owns it.
-                None => summary.taken,
-            };
+            let foreign = !Owner::Organisation(contributor.organisation).may_change(content.owner);
             replaced.push(ReplacedObject { id: content.id, object: content.object.hyphenated(), owner, foreign });
         }
         Ok(replaced)
-    }
-
-    /// Returns a contribution with its unparsed document.
-    pub fn load_summary_and_document(
-        &self,
-        accounts: &Accounts,
-        id: u64,
-    ) -> Result<(ContributionSummary, Vec<u8>), ServiceError> {
-        let number = QueueNumber(id);
-        Ok(match self.submissions.get(number)? {
-            Some(submission) => {
-                (self.summarise_submission(accounts, number, submission)?, self.submissions.read_document(number)?)
-            }
-            None => self.contributions.load_submission(accounts, id)?,
-        })
     }
 
     /// Publishes a contribution like any other document.
@@ -155,11 +135,7 @@ impl ContributionService {
     ) -> Result<PublishResponse, ServiceError> {
         let PublishContribution { id, group, to, dry_run } = request;
         let query = PublishQuery { group, to, dry_run, ..PublishQuery::default() };
-        let (report, accepted) = if self.submissions.get(QueueNumber(id))?.is_some() {
-            self.submissions.publish(caller.uid, QueueNumber(id), query).await?
-        } else {
-            self.contributions.publish(caller.uid, id, query).await?
-        };
+        let (report, accepted) = self.contributions.publish(caller.uid, id, query).await?;
 
         if let Some((uid, event)) = caller.uid.zip(accepted) {
             let action = format!("publish contribution {id} ({})", event.hyphenated());
@@ -177,38 +153,93 @@ impl ContributionService {
     ) -> Result<ContributionSummary, ServiceError> {
         let uid = caller.require_uid()?;
         let reason = validate_operator_reason(request.reason)?;
-        let number = QueueNumber(request.id);
-        let refused = match self.submissions.get(number)? {
-            Some(submission) => {
-                self.submissions.reject_and_destroy(number)?;
-                self.summarise_submission(accounts, number, submission)?
-            }
-            None => self.contributions.reject_submission(accounts, request.id, reason.clone())?,
-        };
+        let (entry, contributor) = self.publisher.find_contribution(request.id)?;
+        let refused = self.summarise(accounts, entry, contributor)?;
+        self.contributions.reject(request.id, reason.clone())?;
         self.action_log.record_action(uid, format!("refuse contribution {} ({})", refused.id, refused.event), reason);
         Ok(refused)
     }
 
-    fn summarise_submission(
+    fn summarise(
         &self,
         accounts: &Accounts,
-        number: QueueNumber,
-        submission: Submission,
+        entry: Numbered,
+        contributor: Contributor,
     ) -> Result<ContributionSummary, ServiceError> {
-        let accounts = accounts.snapshot();
-        let account = accounts.get(&submission.account);
+        let taken = self.publisher.is_contribution_taken(&entry)?;
+        let (account, organisation) = name_contributor(accounts, contributor);
+        let (number, waiting) = entry;
         Ok(ContributionSummary {
-            id: number.0,
-            event: submission.object.hyphenated(),
-            version: submission.version.0,
-            account: account.map_or_else(|| submission.account.to_string(), |account| account.name.clone()),
-            organisation: account.map(|account| account.organisation.name.clone()).unwrap_or_default(),
-            since: submission.since.0,
-            taken: self.submissions.conflicts_with_other_owner(number, &submission)?,
-            title: submission.title,
-            media_type: Some(submission.media_type),
+            id: waiting.publish_id(number),
+            event: waiting.uuid.hyphenated(),
+            version: waiting.version.0,
+            title: waiting.title,
+            account,
+            organisation,
+            since: waiting.since.0,
+            taken,
+            media_type: waiting.order.media_type.filter(|media_type| media_type != MISP_MEDIA_TYPE),
         })
     }
+}
+
+/// The names of its account and organisation. A removed account has only its pseudonym.
+pub(crate) fn name_contributor(accounts: &Accounts, contributor: Contributor) -> (String, String) {
+    match accounts.snapshot().get(&contributor.account) {
+        Some(account) => (account.name.clone(), account.organisation.name.clone()),
+        None => (contributor.account.to_string(), String::new()),
+    }
+}
+
+/// The contributions that await an operator.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ContributionList {
+    /// Oldest first.
+    pub contributions: Vec<ContributionSummary>,
+}
+
+/// A submitted document.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ContributionSummary {
+    /// The contribution's id in commands. It changes whenever the author edits the event.
+    pub id: u64,
+    /// Hyphenated UUID of the event.
+    pub event: String,
+    pub version: u64,
+    pub title: String,
+    /// Name of the account that submitted it; its pseudonym if the account is removed.
+    pub account: String,
+    /// Name of its organisation.
+    pub organisation: String,
+    /// When it was submitted, in POSIX seconds.
+    pub since: u64,
+    /// Whether somebody else has published an event with this UUID. That event may be hidden from the author.
+    #[serde(default)]
+    pub taken: bool,
+    /// Its format, unless it is a MISP event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub media_type: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PublishContribution {
+    pub id: u64,
+    /// Sharing groups by name or hexadecimal id, comma-separated.
+    pub group: Option<String>,
+    /// Hubs by country, domain or hexadecimal id, comma-separated.
+    pub to: Option<String>,
+    /// Only show the plan, without releasing anything.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RefuseContribution {
+    pub id: u64,
+    /// The reason, which is shown to the author.
+    pub reason: String,
 }
 
 /// A submitted document that awaits an operator's decision (`GET /v1/contributions/{id}`).

@@ -13,7 +13,6 @@ use cresset_hub::log::two_person::{CONSOLE_USER_BIT, SignInMethod, derive_user_n
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{Outcome, PublishResponse, PublishedObject};
 use cresset_hub::review::{Cause, ReviewQueueCase, Waiting};
-use cresset_misp::contributions::{PublishContribution, RefuseContribution};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
@@ -24,6 +23,7 @@ use tokio::runtime::Handle;
 use super::queue::item_not_found_error;
 use super::room::{Entry, WaitingRoom};
 use super::types::{Answer, InboxDecision, Recipients, Selection, SettledItem, Settlement, Verdict};
+use crate::contributions::{PublishContribution, RefuseContribution};
 use crate::review::{ReviewAnswerRequest, ReviewDecisionRequest};
 
 /// Each publish waits for its signature, which covers all that are queued by then.
@@ -82,14 +82,14 @@ impl WaitingRoom {
         let mut batch = Vec::new();
         let mut singles = Vec::new();
         for (entry, item) in &selected {
-            match (decision.verdict, entry) {
-                (Verdict::Approve, Entry::Case(_, ReviewQueueCase::Own(waiting))) => {
+            match (decision.verdict, &entry.1) {
+                (Verdict::Approve, ReviewQueueCase::Own(waiting)) if waiting.contributor().is_none() => {
                     match self.check_approver(decider, waiting, decision) {
                         Ok(()) => batch.push(item),
                         Err(error) => results.push((item, Err(error))),
                     }
                 }
-                (Verdict::Reject, Entry::Case(_, ReviewQueueCase::Own(_))) => batch.push(item),
+                (Verdict::Reject, ReviewQueueCase::Own(waiting)) if waiting.contributor().is_none() => batch.push(item),
                 _ => singles.push(async move { (item, self.settle_one(reader, decider, decision, entry, item).await) }),
             }
         }
@@ -211,7 +211,7 @@ impl WaitingRoom {
         reader: &Reader<'_>,
         decider: Decider,
         decision: &InboxDecision,
-        entry: &Entry,
+        (_, case): &Entry,
         item: &WorkItem,
     ) -> ItemResult {
         let (id, reason) = (item.number(), decision.reason.clone());
@@ -220,16 +220,16 @@ impl WaitingRoom {
         // What is published may need a second person, who must differ from this one.
         let publisher = Caller { uid: Some(decider.person) };
 
-        match (decision.verdict, entry) {
-            (Verdict::Approve, Entry::Case(..)) => {
+        match (decision.verdict, case.contributor()) {
+            (Verdict::Approve, None) => {
                 self.reviews.decide_case(user, ReviewDecisionRequest::Release { id, reason })?;
                 Ok(("admitted", None))
             }
-            (Verdict::Reject, Entry::Case(..)) => {
+            (Verdict::Reject, None) => {
                 self.reviews.decide_case(user, ReviewDecisionRequest::Drop { id, reason })?;
                 Ok((REJECTED, None))
             }
-            (Verdict::Reject, Entry::Contribution(_)) => {
+            (Verdict::Reject, Some(_)) => {
                 self.contributions.refuse_contribution(
                     &self.context.accounts,
                     user,
@@ -237,12 +237,12 @@ impl WaitingRoom {
                 )?;
                 Ok((REJECTED, None))
             }
-            (Verdict::Approve, Entry::Contribution(_)) => {
+            (Verdict::Approve, Some(_)) => {
                 item.object.iter().try_for_each(|object| require_replaceable(reader, object))?;
                 let request = PublishContribution { id, group, to, dry_run: false };
                 describe_response(Some(self.contributions.publish_contribution(publisher, request).await?))
             }
-            (Verdict::Answer, Entry::Case(_, case)) => {
+            (Verdict::Answer, None) => {
                 // An answer can lower the label, and a refusal quotes tags. Both show what counts as TLP:RED until then.
                 if item.tlp == Tlp::Red {
                     reader.write_access_log_entry(AccessAction::Read, &case.object().0)?;
@@ -254,7 +254,7 @@ impl WaitingRoom {
                 let answered = self.reviews.answer_case_for(publisher, request, &recipients).await?;
                 describe_response(answered.published)
             }
-            (Verdict::Answer, Entry::Contribution(_)) => {
+            (Verdict::Answer, Some(_)) => {
                 Err(ServiceError::usage_error("a contribution has no question").with_hint("approve or reject it"))
             }
         }

@@ -1,9 +1,9 @@
-//! The waiting room and the contributions, as one reader sees them.
+//! The waiting room, as one reader sees them.
 //!
 //! An unpublished object is shown only to its publisher and to people who may open all of it. A list decides that from the
 //! object's outline, and so opens no document.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cresset_gateway::GatewayContext;
@@ -13,9 +13,8 @@ use cresset_hub::catalog::CatalogSummary;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::log::two_person::derive_user_number;
 use cresset_hub::review::{self, Cause, ReceivedCase, ReviewQueueCase, Waiting};
-use cresset_misp::contributions::ContributionSummary;
 use cresset_policy::MarkingClass;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
@@ -24,10 +23,10 @@ use parking_lot::Mutex;
 
 use super::queue::{find_user_name, operator_principal};
 use crate::ControlServices;
-use crate::contributions::ContributionService;
+use crate::contributions::{ContributionService, name_contributor};
 use crate::review::ReviewService;
 
-/// The version reads the entries of the queues, but none of their documents.
+/// The version reads the entries, but none of their documents.
 const VERSION_LIFETIME: Duration = Duration::from_secs(3);
 
 /// Everything that waits for a decision about its release or admission. All calls block.
@@ -35,8 +34,8 @@ pub struct WaitingRoom {
     pub(super) context: GatewayContext,
     pub(super) reviews: ReviewService,
     pub(super) contributions: ContributionService,
-    /// By id, for the entries that store no outline: contributions, and those of earlier releases.
-    outlines: Mutex<HashMap<String, CatalogSummary>>,
+    /// For the entries of earlier releases, which store no outline.
+    outlines: Mutex<BTreeMap<QueueNumber, CatalogSummary>>,
     operator: AccountId,
 }
 
@@ -50,27 +49,13 @@ pub struct OpenedItem {
 }
 
 /// An item before any reader's policy is applied.
-#[expect(clippy::large_enum_variant, reason = "most entries are the large ones")]
-pub(super) enum Entry {
-    Case(QueueNumber, ReviewQueueCase),
-    Contribution(ContributionSummary),
-}
+pub(super) type Entry = (QueueNumber, ReviewQueueCase);
 
 /// Whether the reader may open all of an object with these classes, this kind and this creator. Most objects share a few.
 type Verdicts = BTreeMap<(Vec<MarkingClass>, ObjectKind, Option<String>), bool>;
 
-impl Entry {
-    fn id(&self) -> String {
-        match self {
-            Self::Case(number, _) => format!("review-{}", number.0),
-            Self::Contribution(contribution) => format!("contribution-{}", contribution.id),
-        }
-    }
-
-    fn is_published_by(&self, reader: &Reader<'_>) -> bool {
-        let user = derive_user_number(&reader.principal().account);
-        matches!(self, Self::Case(_, ReviewQueueCase::Own(waiting)) if waiting.publisher == Some(user))
-    }
+fn is_published_by(waiting: &Waiting, reader: &Reader<'_>) -> bool {
+    waiting.publisher == Some(derive_user_number(&reader.principal().account))
 }
 
 impl WaitingRoom {
@@ -90,30 +75,27 @@ impl WaitingRoom {
         let mut obstacle = None;
         let mut replaces = Vec::new();
 
+        if entry.1.contributor().is_some() {
+            let loaded = self.contributions.load_contribution(&self.context.accounts, item.number())?;
+            if loaded.summary.taken {
+                obstacle = Some("somebody else publishes its UUID, or one of its STIX ids".to_owned());
+            }
+            replaces = loaded.replaces.into_iter().map(|object| object.id).collect();
+        }
+
         let view = match &entry {
-            Entry::Case(_, ReviewQueueCase::Received(case)) => {
+            (_, ReviewQueueCase::Received(case)) => {
                 obstacle = case.reason.remedy().map(str::to_owned);
                 let Some(handle) = self.reviews.find_object_handle(case)? else { return Ok(None) };
                 reader.with_red().open(&handle)?
             }
-            Entry::Case(..) => self.open_unpublished(reader, &entry, &item)?,
-            Entry::Contribution(contribution) => {
-                let loaded = self.contributions.load_contribution(&self.context.accounts, contribution.id)?;
-                if loaded.summary.taken {
-                    obstacle = Some("somebody else publishes its UUID, or one of its STIX ids".to_owned());
-                }
-                replaces = loaded.replaces.into_iter().map(|object| object.id).collect();
-                self.open_unpublished(reader, &entry, &item)?
-            }
+            (number, ReviewQueueCase::Own(waiting)) => self.open_unpublished(reader, *number, waiting, &item)?,
         };
         Ok(view.map(|view| OpenedItem { view, obstacle, replaces }))
     }
 
     pub(super) fn list_visible(&self, reader: &Reader<'_>) -> Result<Vec<(Entry, WorkItem)>, ServiceError> {
-        let cases =
-            review::load_cases(&self.reviews.review)?.into_iter().map(|(number, case)| Entry::Case(number, case));
-        let contributions = self.contributions.list_contributions(&self.context.accounts)?.contributions;
-        let entries = Vec::from_iter(cases.chain(contributions.into_iter().map(Entry::Contribution)));
+        let entries = review::load_cases(&self.reviews.review)?;
 
         // Entries that are gone leave their outlines behind.
         let mut outlines = self.outlines.lock();
@@ -138,12 +120,10 @@ impl WaitingRoom {
         id: &str,
     ) -> Result<Option<(Entry, WorkItem)>, ServiceError> {
         let entry = match id.split_once('-').map(|(prefix, number)| (prefix, number.parse())) {
-            Some(("review", Ok(number))) => {
-                self.reviews.find_case(number).map(|(number, case)| Entry::Case(number, case))
-            }
-            Some(("contribution", Ok(number))) => {
-                let found = self.contributions.load_summary_and_document(&self.context.accounts, number);
-                found.map(|(summary, _)| Entry::Contribution(summary))
+            Some(("review", Ok(number))) => self.reviews.find_case(number),
+            Some(("contribution", Ok(id))) => {
+                let found = self.context.publisher.find_contribution(id);
+                found.map(|((number, waiting), _)| (number, ReviewQueueCase::Own(waiting)))
             }
             _ => return Ok(None),
         };
@@ -164,8 +144,10 @@ impl WaitingRoom {
     ) -> Result<Option<WorkItem>, ServiceError> {
         let mut item = self.describe(entry);
         let is_visible = match entry {
-            Entry::Case(_, ReviewQueueCase::Received(case)) => self.disclose_received(reader, case, &mut item)?,
-            _ => self.disclose_unpublished(reader, entry, verdicts, &mut item)?,
+            (_, ReviewQueueCase::Received(case)) => self.disclose_received(reader, case, &mut item)?,
+            (number, ReviewQueueCase::Own(waiting)) => {
+                self.disclose_unpublished(reader, *number, waiting, verdicts, &mut item)?
+            }
         };
 
         // The operator can settle every entry with `cresset review`, so their count must not lack any.
@@ -174,43 +156,44 @@ impl WaitingRoom {
     }
 
     /// The item without anything that policy could hide.
-    fn describe(&self, entry: &Entry) -> WorkItem {
-        let mut item =
-            WorkItem { title: CLOSED_TITLE.to_owned(), ..WorkItem::new(WorkKind::Review, entry.id(), Tlp::Red, 0) };
-        match entry {
-            Entry::Case(QueueNumber(number), case) => {
-                item.since = case.opened_at().0;
-                item.due = Some(review::case_deadline(&self.reviews.review, case).0);
-                item.object = Some(case.object().0);
-                item.path = format!("/release/reviews/{number}");
-                item.command = format!("cresset review show {number}");
-                match case {
-                    ReviewQueueCase::Received(received) => {
-                        item.causes = vec![format!("received:{}", received.reason.code())];
-                        item.summary = received.reason.code().replace('-', " ");
-                    }
-                    ReviewQueueCase::Own(waiting) => {
-                        item.kind = find_kind(waiting);
-                        if let Some(time) = waiting.leaves_at() {
-                            item.due = (time.0 > 0).then_some(time.0);
-                        }
-                        if waiting.is_stored {
-                            item.command = format!("cresset show {}", waiting.uuid.hyphenated());
-                        }
-                        item.causes = waiting.cause_names();
-                        item.summary = waiting.describe();
-                    }
-                }
+    fn describe(&self, (QueueNumber(number), case): &Entry) -> WorkItem {
+        let mut item = WorkItem {
+            title: CLOSED_TITLE.to_owned(),
+            object: Some(case.object().0),
+            due: Some(review::case_deadline(&self.reviews.review, case).0),
+            path: format!("/release/reviews/{number}"),
+            command: format!("cresset review show {number}"),
+            ..WorkItem::new(WorkKind::Review, format!("review-{number}"), Tlp::Red, case.opened_at().0)
+        };
+
+        let waiting = match case {
+            ReviewQueueCase::Own(waiting) => waiting,
+            ReviewQueueCase::Received(received) => {
+                item.causes = vec![format!("received:{}", received.reason.code())];
+                item.summary = received.reason.code().replace('-', " ");
+                return item;
             }
-            Entry::Contribution(ContributionSummary { id, event, account, organisation, since, .. }) => {
-                item.kind = WorkKind::Contribution;
-                item.since = *since;
-                item.object = ObjectUuid::parse_hyphenated(event).ok();
-                item.path = format!("/release/contributions/{id}");
-                item.command = format!("cresset review contribution show {id}");
-                item.causes = vec!["contribution".to_owned()];
-                item.summary = format!("{organisation} · submitted by {account}");
-            }
+        };
+
+        item.kind = find_kind(waiting);
+        item.causes = waiting.cause_names();
+        item.summary = waiting.describe();
+        if let Some(time) = waiting.leaves_at() {
+            item.due = (time.0 > 0).then_some(time.0);
+        }
+        if waiting.is_stored {
+            item.command = format!("cresset show {}", waiting.uuid.hyphenated());
+        }
+
+        if let Some(contributor) = waiting.contributor() {
+            let id = waiting.publish_id(QueueNumber(*number));
+            let (account, organisation) = name_contributor(&self.context.accounts, contributor);
+            item.kind = WorkKind::Contribution;
+            item.id = format!("contribution-{id}");
+            item.due = None;
+            item.path = format!("/release/contributions/{id}");
+            item.command = format!("cresset review contribution show {id}");
+            item.summary = format!("{organisation} · submitted by {account}");
         }
         item
     }
@@ -247,16 +230,14 @@ impl WaitingRoom {
     fn disclose_unpublished(
         &self,
         reader: &Reader<'_>,
-        entry: &Entry,
+        number: QueueNumber,
+        waiting: &Waiting,
         verdicts: &mut Verdicts,
         item: &mut WorkItem,
     ) -> Result<bool, ServiceError> {
-        let (title, stored) = match entry {
-            Entry::Case(_, ReviewQueueCase::Own(waiting)) => (&waiting.title, waiting.outline.as_ref()),
-            Entry::Contribution(contribution) => (&contribution.title, None),
-            Entry::Case(..) => return Ok(false),
+        let Some(outline) = waiting.outline.clone().or_else(|| self.derive_outline(number, waiting)) else {
+            return Ok(false);
         };
-        let Some(outline) = stored.cloned().or_else(|| self.derive_outline(entry)) else { return Ok(false) };
         item.tlp = outline.classes.iter().map(|class| class.tlp).max().unwrap_or(Tlp::Red);
         let has_open_title = outline.classes.get(outline.title_class).is_some_and(|class| class.tlp != Tlp::Red);
 
@@ -265,21 +246,21 @@ impl WaitingRoom {
             Some(verdict) => *verdict,
             None => *verdicts.entry(key).or_insert(reader.may_open_all_of(&outline)?),
         };
-        let is_visible = may_open || entry.is_published_by(reader);
+        let is_visible = may_open || is_published_by(waiting, reader);
         if is_visible && has_open_title {
-            item.title.clone_from(title);
+            item.title.clone_from(&waiting.title);
         }
         Ok(is_visible)
     }
 
-    fn derive_outline(&self, entry: &Entry) -> Option<CatalogSummary> {
-        if let Some(outline) = self.outlines.lock().get(&entry.id()) {
+    fn derive_outline(&self, number: QueueNumber, waiting: &Waiting) -> Option<CatalogSummary> {
+        if let Some(outline) = self.outlines.lock().get(&number) {
             return Some(outline.clone());
         }
 
         // One damaged document must not break the list. The health page reports damage.
-        let outline = self.outline(&self.load_content(entry).ok()??)?;
-        self.outlines.lock().insert(entry.id(), outline.clone());
+        let outline = self.outline(&self.load_content(number, waiting).ok()??)?;
+        self.outlines.lock().insert(number, outline.clone());
         Some(outline)
     }
 
@@ -292,41 +273,34 @@ impl WaitingRoom {
     fn open_unpublished(
         &self,
         reader: &Reader<'_>,
-        entry: &Entry,
+        number: QueueNumber,
+        waiting: &Waiting,
         item: &WorkItem,
     ) -> Result<Option<AuthorisedView>, ServiceError> {
-        let Some(whole) = self.load_content(entry)? else { return Ok(None) };
+        let Some(whole) = self.load_content(number, waiting)? else { return Ok(None) };
         let Some(outline) = self.outline(&whole) else { return Ok(None) };
-        if !entry.is_published_by(reader) && !reader.may_open_all_of(&outline)? {
+        if !is_published_by(waiting, reader) && !reader.may_open_all_of(&outline)? {
             return Ok(None);
         }
 
-        // The top byte keeps the numbers of the queues apart from each other, and from those of drafts.
-        let number = (item.kind as u64 + 1) << 56 | item.number();
+        // The top byte keeps the room's numbers apart from those of drafts.
+        let number = 1 << 56 | number.0;
         let share = whole.share();
         let handle = self.context.access.draft_handle(share.uuid, share.version, number, UnixSeconds(item.since));
         Ok(reader.with_red().unredacted_if_author(true).open_draft(&handle, whole)?)
     }
 
     /// The object of an entry's document, or the stored version for which it stands.
-    fn load_content(&self, entry: &Entry) -> Result<Option<VerifiedView>, ServiceError> {
-        let (media_type, document) = match entry {
-            Entry::Case(_, ReviewQueueCase::Own(waiting)) if waiting.is_stored => {
-                let catalog = &self.reviews.catalog;
-                let Some(record) = catalog.current_version(&waiting.uuid)?.live() else { return Ok(None) };
-                return Ok(catalog.open(&record.object)?);
-            }
-            Entry::Case(number, ReviewQueueCase::Own(waiting)) => {
-                (waiting.order.media_type.clone(), self.reviews.load_document(*number)?)
-            }
-            Entry::Contribution(contribution) => {
-                let (_, document) =
-                    self.contributions.load_summary_and_document(&self.context.accounts, contribution.id)?;
-                (contribution.media_type.clone(), document)
-            }
-            Entry::Case(..) => return Ok(None),
-        };
-        Ok(self.context.publisher.parse_draft_views(media_type.as_deref(), &document)?.into_iter().next())
+    fn load_content(&self, number: QueueNumber, waiting: &Waiting) -> Result<Option<VerifiedView>, ServiceError> {
+        if waiting.is_stored {
+            let catalog = &self.reviews.catalog;
+            let Some(record) = catalog.current_version(&waiting.uuid)?.live() else { return Ok(None) };
+            return Ok(catalog.open(&record.object)?);
+        }
+
+        let document = self.reviews.load_document(number)?;
+        let views = self.context.publisher.parse_draft_views(waiting.order.media_type.as_deref(), &document)?;
+        Ok(views.into_iter().next())
     }
 }
 
@@ -341,7 +315,7 @@ impl WorkSource for WaitingRoom {
 
     fn find_work(&self, reader: &Reader<'_>, id: &str) -> Result<Option<WorkItem>, ServiceError> {
         let Some((entry, mut item)) = self.find_visible(reader, id)? else { return Ok(None) };
-        if let Entry::Case(_, ReviewQueueCase::Own(waiting)) = &entry {
+        if let (_, ReviewQueueCase::Own(waiting)) = &entry {
             let snapshot = self.context.hub.membership();
             let hubs = Vec::from_iter(waiting.hubs.iter().filter_map(|hub| Some(&*snapshot.roster.hub(hub)?.domain)));
             let publisher = waiting.publisher.map(|user| find_user_name(&self.context.accounts, user));
@@ -353,9 +327,7 @@ impl WorkSource for WaitingRoom {
 
     fn version(&self) -> Result<u64, ServiceError> {
         let cases = self.reviews.store.queues.list(Queue::Review, usize::MAX)?;
-        let cases = Vec::from_iter(cases.iter().map(|(number, entry)| (number.0, entry)));
-        let contributions = self.contributions.list_contributions(&self.context.accounts)?.contributions;
-        Ok(derive_version((cases, Vec::from_iter(contributions.iter().map(|contribution| contribution.id)))))
+        Ok(derive_version(Vec::from_iter(cases.iter().map(|(number, entry)| (number.0, entry)))))
     }
 
     fn version_lifetime(&self) -> Duration {

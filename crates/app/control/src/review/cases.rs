@@ -117,13 +117,17 @@ impl ReviewService {
         counts.map(|(code, count)| (code.to_owned(), count)).collect()
     }
 
+    /// Contributions have commands and ids of their own, so none is found here.
     pub fn find_case(&self, id: u64) -> Result<(QueueNumber, ReviewQueueCase), ServiceError> {
         let number = QueueNumber(id);
-        let entry = self.store.queues.entry(Queue::Review, number)?.ok_or_else(|| {
+        let entry = self.store.queues.entry(Queue::Review, number)?;
+        let case =
+            entry.as_deref().map(ReviewQueueCase::from_bytes).transpose().map_err(ServiceError::integrity_error)?;
+        let case = case.filter(|case| case.contributor().is_none()).ok_or_else(|| {
             ServiceError::not_found_with_message(format!("there is no review item {id}"))
                 .with_hint("`cresset review list` shows the waiting items")
         })?;
-        Ok((number, ReviewQueueCase::from_bytes(&entry).map_err(ServiceError::integrity_error)?))
+        Ok((number, case))
     }
 
     /// Looks up the object that is held for review, so that the caller can open it through a `Reader`, which applies policy.

@@ -22,7 +22,6 @@ use std::time::Instant;
 use axum::Router;
 use cresset_api::{Operation, Routes};
 use cresset_cli::deadlines::Deadline;
-use cresset_gateway::submissions::SubmissionQueue;
 use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
 use cresset_hub::history::HistoryService;
@@ -37,7 +36,6 @@ use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
 use cresset_hub::sync::evidence::{self, MirroredLogStatus};
 use cresset_hub::sync::{ReplicationStatus, Replicator};
-use cresset_misp::contributions::Contributions;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::membership::roster::{CustodyRequirement, HubEntry, HubStatus};
 use cresset_provenance::Store;
@@ -76,8 +74,6 @@ pub struct StatusService {
     pub(super) ingest: Arc<IngestService>,
     pub(super) sync: Arc<Replicator>,
     pub(super) lifecycle: Arc<LifecycleService>,
-    pub(super) contributions: Arc<Contributions>,
-    pub(super) submissions: Arc<SubmissionQueue>,
     pub(super) replication: watch::Receiver<ReplicationStatus>,
     pub(super) sign_us: Arc<AtomicU64>,
     /// Why the last probe of the token failed. Before the first one, the start has used the token.
@@ -306,8 +302,7 @@ impl StatusService {
             review: reviews.received + reviews.own,
             review_overdue: reviews.overdue,
             holds,
-            contributions: (self.contributions.refresh_and_list_submitted()?.len()
-                + self.submissions.list_pending()?.len()) as u64,
+            contributions: reviews.contributions,
             not_taken: self.reviews.count_unadmitted_by_reason(),
 
             // Where the post-quantum keys are kept, and the sharing groups.

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_gateway::connector::is_mass_loss;
-use cresset_gateway::submissions::build_unattended_release_request;
 use cresset_hub::catalog::ownership::derive_source_organisation_id;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::OwnershipClaim;
 use cresset_hub::publish::intake::IntakeOptions;
 use cresset_hub::publish::response::PublishResponse;
+use cresset_hub::publish::submit::ReleaseRequest;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::csaf::{Advisory, CSAF_MEDIA_TYPE, DOCUMENT_BYTES_MAX};
 use cresset_interop::json;
@@ -275,7 +275,7 @@ impl CsafFetcher {
         let options = IntakeOptions { label: label.or(self.config.label), ..IntakeOptions::default() };
         let (native, parameters) =
             self.publisher.normalise_document_and_pin_inputs(documents, options, None, parameters).await?;
-        self.publisher.release_or_hold(build_unattended_release_request(native, parameters)).await
+        self.publisher.release_or_hold(ReleaseRequest::unattended(native, parameters)).await
     }
 
     fn record_refusal_and_mark_processed(

@@ -90,7 +90,7 @@ pub enum ContributionStatus {
     /// The organisation is still editing the event.
     #[n(0)]
     Draft,
-    /// Waiting for an operator to publish or reject it.
+    /// A copy is in the waiting room, for an operator to publish or reject.
     #[n(1)]
     Submitted,
     /// Rejected by an operator, with the reason.
@@ -104,7 +104,7 @@ pub enum ContributionStatus {
     Published,
 }
 
-/// A contribution in the queue. Each document gets a new number, so that an operator publishes exactly what they reviewed.
+/// A contribution in the queue. Each document gets a new number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContributionEntry {
     pub number: QueueNumber,
@@ -119,9 +119,9 @@ pub enum ContributionError {
     #[error("{0}: publish or delete some of them first")]
     Full(&'static str),
 
-    /// The queue of delayed publishes cannot be read.
+    /// The waiting room has refused it, or cannot be changed.
     #[error("{0}")]
-    Hold(String),
+    Room(#[from] ServiceError),
     /// A database error.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -131,7 +131,7 @@ impl From<ContributionError> for ServiceError {
     fn from(error: ContributionError) -> Self {
         match error {
             ContributionError::Full(_) => Self::usage_error(error.to_string()),
-            ContributionError::Hold(_) => Self::integrity_error(error.to_string()),
+            ContributionError::Room(error) => error,
             ContributionError::Store(error) => error.into(),
         }
     }

@@ -23,7 +23,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
-use super::{Contribution, ContributionEntry, ContributionError, ContributionQueue, ContributionStatus, Result};
+use super::{Contribution, ContributionEntry, ContributionQueue, ContributionStatus, Result};
 
 /// The drafts and submissions of this hub.
 pub struct Contributions {
@@ -54,10 +54,12 @@ impl Contributions {
         is_free.then(|| EventLock { locks: self.locks.clone(), event })
     }
 
-    /// Updates an entry whose delayed publish has since been sent or cancelled. Returns `None` if the entry no longer exists.
+    /// Updates an entry whose copy in the waiting room has since been sent or cancelled. Returns `None` if the entry no longer exists.
     pub fn refresh_hold_status(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
         let Contribution { event, version, ref state, .. } = entry.contribution;
-        let Some(awaited) = find_possibly_published_version(&entry.contribution) else { return Ok(Some(entry)) };
+        let Some(awaited) = find_possibly_published_version(&entry.contribution) else {
+            return self.reopen_if_no_longer_submitted(entry);
+        };
 
         // An event that waits for a second person is stored too.
         if self.publisher.review().find_unsent(&event)?.is_some_and(|(_, waiting)| waiting.version == version) {
@@ -74,7 +76,22 @@ impl Contributions {
         if *state == ContributionStatus::OnHold {
             return self.queue.set_status_if_unchanged(&entry, ContributionStatus::Draft, self.hub.now());
         }
-        Ok(Some(entry))
+        self.reopen_if_no_longer_submitted(entry)
+    }
+
+    /// Makes a submitted event a draft again if its contribution has ended without a word to its author, as by a withdrawal.
+    fn reopen_if_no_longer_submitted(&self, entry: ContributionEntry) -> Result<Option<ContributionEntry>> {
+        let Contribution { event, organisation, state, .. } = &entry.contribution;
+
+        // Whoever holds the lock may be about to submit it.
+        if *state != ContributionStatus::Submitted
+            || self.queue.is_read_only()
+            || self.locks.lock().contains(event)
+            || self.publisher.review().find_contribution_of(event, organisation)?.is_some()
+        {
+            return Ok(Some(entry));
+        }
+        self.queue.set_status_if_unchanged(&entry, ContributionStatus::Draft, self.hub.now())
     }
 
     /// Like [`Self::refresh_hold_status`], but also handles a document lost in a restore (document keys are not
@@ -98,18 +115,20 @@ impl Contributions {
         Ok(!self.publisher.list_known_versions(event)?.is_empty())
     }
 
-    /// Cancels an event's delayed publish, if it has one, before an edit, so that the uncorrected version is not sent.
-    pub(crate) fn cancel_hold(&self, on_hold: &Contribution) -> Result<()> {
-        if on_hold.state != ContributionStatus::OnHold {
+    /// Takes an event out of the waiting room before an edit, so that the uncorrected version is not sent.
+    pub(crate) fn cancel_waiting(&self, open: &Contribution) -> Result<()> {
+        let room = self.publisher.review();
+        room.remove_waiting(room.find_contribution_of(&open.event, &open.organisation)?.as_slice())?;
+        if open.state != ContributionStatus::OnHold {
             return Ok(());
         }
 
-        let mut unsent = self.publisher.review().find_waiting(&on_hold.event)?;
-        unsent.retain(|(_, waiting)| waiting.is_unsent() && waiting.version == on_hold.version);
+        let mut unsent = room.find_waiting(&open.event)?;
+        unsent.retain(|(_, waiting)| waiting.is_unsent() && waiting.version == open.version);
 
         // If it was released or cancelled just before, the next version supersedes it.
-        let numbers = Vec::from_iter(unsent.into_iter().map(|(number, _)| number));
-        self.publisher.reject_waiting(&numbers).map(drop).map_err(|error| ContributionError::Hold(error.to_string()))
+        self.publisher.reject_waiting(&Vec::from_iter(unsent.into_iter().map(|(number, _)| number)))?;
+        Ok(())
     }
 
     /// Records a publish. An event on hold keeps its document, so that its organisation can still see it.
@@ -197,7 +216,7 @@ impl Contributions {
     /// Destroys an entry's document and title, and cancels its hold. A published event keeps its owner. Requires the event's lock.
     pub(crate) fn discard_draft_and_hold(&self, entry: &ContributionEntry) -> Result<()> {
         let open = &entry.contribution;
-        self.cancel_hold(open)?;
+        self.cancel_waiting(open)?;
         let Some(version) = open.published else { return self.queue.remove_if_unchanged(entry).map(drop) };
         let authors = open.published_authors.clone().or_else(|| open.authors.clone());
         let closed = Contribution { version, title: String::new(), authors, source_version: None, ..open.clone() };

@@ -20,4 +20,3 @@ pub(crate) use contribution::Result;
 pub use contribution::{Contribution, ContributionEntry, ContributionError, ContributionStatus, DraftLayout};
 pub(crate) use owners::ownership_claim;
 pub use queue::ContributionQueue;
-pub use review::{ContributionList, ContributionSummary, PublishContribution, RefuseContribution};

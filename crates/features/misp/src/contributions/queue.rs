@@ -64,6 +64,10 @@ impl ContributionQueue {
         self.terms.invalidate_all();
     }
 
+    pub(super) fn is_read_only(&self) -> bool {
+        self.stored.is_read_only()
+    }
+
     pub(crate) fn find(&self, event: &ObjectUuid, organisation: &ObjectUuid) -> Result<Option<ContributionEntry>> {
         self.with_index(|index| Ok(index.get(&(*event, *organisation)).cloned()))
     }

@@ -46,9 +46,9 @@ impl Bench {
 
     /// Why the oldest submission cannot be published.
     async fn approval_error(&self) -> String {
-        let submissions = &self.hub.context.submissions;
-        let (number, _) = submissions.list_pending().unwrap().remove(0);
-        submissions.publish(Some(1_001), number, PublishQuery::default()).await.unwrap_err().message
+        let publisher = &self.hub.context.publisher;
+        let (number, _) = publisher.review().list_contributions().unwrap().remove(0);
+        publisher.publish_contribution(Some(1_001), number.0, PublishQuery::default()).await.unwrap_err().message
     }
 }
 
@@ -110,14 +110,13 @@ async fn what_a_refused_object_restricts_is_refused_with_it() {
 async fn a_hidden_object_is_neither_revealed_nor_replaced() {
     let bench = Bench::start().await;
     let key = &bench.contributor();
-    let submissions = &bench.hub.context.submissions;
+    let publisher = &bench.hub.context.publisher;
     bench.add(&[indicator(1, AMBER), indicator(2, RED)]).await;
     for (key, number) in [(key, 1), (key, 5), (&bench.sensor(), 2)] {
         assert_eq!(bench.add_as(key, &[revoked(number, 9)]).await["pending_count"], 1, "{number}");
     }
-    let waiting = submissions.list_pending().unwrap();
-    let taken: Vec<bool> =
-        waiting.iter().map(|(number, one)| submissions.conflicts_with_other_owner(*number, one).unwrap()).collect();
+    let waiting = publisher.review().list_contributions().unwrap();
+    let taken: Vec<bool> = waiting.iter().map(|entry| publisher.is_contribution_taken(entry).unwrap()).collect();
     assert_eq!(taken, [true, false, true]);
     assert!(bench.approval_error().await.contains(&id(1)));
 }

@@ -14,9 +14,9 @@ impl Bench {
 
     /// Publishes everything that waits for an operator.
     pub(super) async fn approve(&self) {
-        let submissions = &self.hub.context.submissions;
-        for (number, _) in submissions.list_pending().unwrap() {
-            submissions.publish(Some(1_001), number, PublishQuery::default()).await.unwrap();
+        let publisher = &self.hub.context.publisher;
+        for (number, _) in publisher.review().list_contributions().unwrap() {
+            publisher.publish_contribution(Some(1_001), number.0, PublishQuery::default()).await.unwrap();
         }
     }
 }
@@ -94,8 +94,8 @@ async fn a_constituent_publishes_nothing_without_an_operator() {
     assert_eq!(bench.indicators(&bench.writer, "").await, ids([]));
 
     let bench = bench.restart().await;
-    let submissions = &bench.hub.context.submissions;
-    submissions.reject_and_destroy(submissions.list_pending().unwrap()[0].0).unwrap();
+    let publisher = &bench.hub.context.publisher;
+    publisher.reject_contribution(publisher.review().list_contributions().unwrap()[0].0.0).unwrap();
     bench.approve().await;
     assert_eq!(column(&bench.status(key, &refused).await.json()["failures"], "id"), ids([9]));
     assert_eq!(column(&bench.status(key, &approved).await.json()["successes"], "id"), ids(1..3));

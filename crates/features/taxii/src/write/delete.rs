@@ -271,7 +271,7 @@ impl TaxiiWriter {
 
         match document.pending {
             Some((PendingLocation::Hold(number), _)) => self.publisher.reject_waiting(&[number]).map(drop),
-            Some((PendingLocation::Review(number), _)) => self.submissions.reject_and_destroy(number),
+            Some((PendingLocation::Review(id), _)) => self.publisher.reject_contribution(id),
             None => {
                 self.withdrawals.withdraw(&account.build_withdrawal_request(document.uuid, class, reason)).map(drop)
             }
@@ -323,26 +323,19 @@ impl TaxiiWriter {
         account: &Account,
         ids: &BTreeSet<&str>,
     ) -> Result<Vec<(PendingLocation, DraftBundle)>> {
-        let mut pending = Vec::new();
-        for (number, waiting) in self.publisher.review().list_unsent()? {
-            pending.push((PendingLocation::Hold(number), waiting.uuid));
-        }
-        for (number, submission) in self.submissions.list_pending()? {
-            pending.push((PendingLocation::Review(number), submission.object));
-        }
-
         let mut found = Vec::new();
-        for (queue, uuid) in pending {
+        for (number, waiting) in self.publisher.review().list_waiting()? {
+            let queue = match waiting.contributor() {
+                Some(_) => PendingLocation::Review(waiting.publish_id(number)),
+                None if waiting.is_unsent() => PendingLocation::Hold(number),
+                None => continue,
+            };
+            let uuid = waiting.uuid;
             if self.load_owner(&uuid)?.is_none_or(|owner| owner.account != account.id) {
                 continue;
             }
 
-            let native = match queue {
-                PendingLocation::Hold(number) => {
-                    self.publisher.review().load_document(number)?.unwrap_or_default().to_vec()
-                }
-                PendingLocation::Review(number) => self.submissions.read_document(number)?,
-            };
+            let native = self.publisher.review().load_document(number)?.unwrap_or_default().to_vec();
             if String::from_utf8_lossy(&native).split('"').any(|text| ids.contains(text)) {
                 let parameters = PublishParameters::default();
                 found.push((queue, DraftBundle { uuid, native: Arc::new(native), parameters, objects: 0 }));
@@ -409,5 +402,6 @@ fn is_indicator_revoked_or_corrected(old: &ServedStixObject, new: &ServedStixObj
 #[derive(Clone, Copy)]
 enum PendingLocation {
     Hold(QueueNumber),
-    Review(QueueNumber),
+    /// The id of its contribution.
+    Review(u64),
 }

@@ -10,12 +10,12 @@ use std::sync::{Arc, OnceLock};
 
 use cresset_gateway::GatewayContext;
 use cresset_gateway::accounts::Account;
-use cresset_gateway::submissions::{NewSubmission, SubmissionQueue, build_unattended_release_request};
 use cresset_hub::access::AccountId;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::intake::{IntakeOptions, prepare_document, prepare_validated_bundle};
 use cresset_hub::publish::response::PublishedObject;
+use cresset_hub::publish::submit::ReleaseRequest;
 use cresset_hub::publish::{OwnershipClaim, Publisher};
 use cresset_hub::tables::{Table, TableRows};
 use cresset_hub::withdrawal::Withdrawals;
@@ -90,7 +90,6 @@ enum BundleReleaseMode {
 pub(crate) struct TaxiiWriter {
     library: Arc<StixRepository>,
     publisher: Arc<Publisher>,
-    submissions: Arc<SubmissionQueue>,
     withdrawals: Arc<Withdrawals>,
     owners: TableRows,
     /// Object fingerprints by document, as recorded by release 0.2.0. `destroyed` caches those of destroyed documents.
@@ -105,7 +104,6 @@ impl TaxiiWriter {
         Self {
             library,
             publisher: context.publisher.clone(),
-            submissions: context.submissions.clone(),
             withdrawals: context.withdrawals.clone(),
             owners: context.storage.open(Table::TaxiiOwners),
             contents: context.storage.open(Table::TaxiiContents),
@@ -204,7 +202,7 @@ impl TaxiiWriter {
 
         if release != BundleReleaseMode::AfterReview {
             let parameters = PublishParameters { account: Some(account.user_number()), ..draft.parameters.clone() };
-            let mut request = build_unattended_release_request(draft.native.clone(), parameters);
+            let mut request = ReleaseRequest::unattended(draft.native.clone(), parameters);
 
             // The hold is a delay in which a publish can be cancelled. Zero skips it, and `None` takes the hub's
             // default.
@@ -221,8 +219,8 @@ impl TaxiiWriter {
         // Queue the bundle, under a title that tells the operator what it is.
         let version = self.parse_draft(draft)?.version;
         let title = format!("{} STIX objects over TAXII", draft.objects);
-        let submission = NewSubmission { media_type: STIX_MEDIA_TYPE, object: draft.uuid, version, title };
-        self.submissions.submit(account, submission, draft.native.to_vec())?;
+        let new = account.describe_contribution(STIX_MEDIA_TYPE, (draft.uuid, version), title);
+        self.publisher.submit_contribution(new, &draft.native)?;
         Ok(None)
     }
 }

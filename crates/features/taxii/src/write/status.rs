@@ -144,9 +144,9 @@ impl TaxiiStatusStore {
         })
     }
 
-    /// Checks the queues in the order in which a document moves through them, so that a concurrent move is not missed.
+    /// Checks the states in the order in which a document passes through them, so that a concurrent move is not missed.
     fn find_document_state(&self, uuid: ObjectUuid) -> Result<DocumentState> {
-        if self.context.submissions.list_pending()?.iter().any(|(_, submission)| submission.object == uuid) {
+        if !self.context.publisher.review().find_contributions(&uuid)?.is_empty() {
             return Ok(DocumentState::InReview);
         }
 

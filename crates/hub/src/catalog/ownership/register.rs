@@ -54,7 +54,11 @@ impl Catalog {
         }
 
         let Some(Owner::Organisation(owner)) = self.find_owner(&record.object.uuid)? else { return Ok(None) };
-        Ok(self.source_finders.read().iter().find_map(|find| find(&owner)))
+        Ok(self.find_source_of_organisation(&owner))
+    }
+
+    pub(crate) fn find_source_of_organisation(&self, organisation: &ObjectUuid) -> Option<String> {
+        self.source_finders.read().iter().find_map(|find| find(organisation))
     }
 
     /// For whom an object is published: its owner or, before its first version is stored, whoever has claimed it.

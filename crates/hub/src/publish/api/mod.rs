@@ -1,6 +1,7 @@
 //! The ways into publishing: commands, files, feeds, attachments and gateways.
 
 pub(super) mod attachment;
+pub(super) mod contributions;
 pub(super) mod drafts;
 pub mod feed;
 pub mod file;

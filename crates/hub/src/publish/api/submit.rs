@@ -14,7 +14,7 @@ use crate::policy::national;
 use crate::publish::intake::normalise::{self, IntakeOptions};
 use crate::publish::intake::{Identity, destroy_by, related};
 use crate::publish::plan::{planner, suppressed};
-use crate::publish::release::commit::add_new_entries;
+use crate::publish::release::commit::{add_new_entries, has_room};
 use crate::publish::release::decide::{Decision, Submission, build_entry};
 use crate::publish::release::dispatch::{
     PublishCaller, build_submission, decide_all, forecast_affected_objects, publish_as_service, publish_document,
@@ -24,7 +24,7 @@ use crate::publish::request::{Lane, PublishQuery};
 use crate::publish::response::{EncodedPlanFile, Outcome, PublishResponse, PublishedObject, RepublishEffect};
 use crate::publish::revise::republish;
 use crate::publish::versions::narrowing;
-use crate::publish::{self, PlannedPublish, PublishDocument, Publisher, derived};
+use crate::publish::{self, PlannedPublish, PublishDocument, PublishError, Publisher, derived};
 use crate::review::Cause;
 
 pub use crate::publish::release::dispatch::{PublishMode, ReleaseRequest};
@@ -388,6 +388,9 @@ fn dry_run(
     let submission =
         Submission { is_dry_run: true, ..build_submission(service, &plans, parameters, user, query.hold_s)? };
     let mut decisions = decide_all(service, plans, submission)?;
+    if !has_room(service, &decisions)? {
+        return Err(PublishError::RoomFull.into());
+    }
 
     // A refusal is an error for a single object, or if the plan is to be saved. Otherwise it is reported with its object.
     if (query.plan_out || decisions.len() == 1)

@@ -23,6 +23,13 @@ use crate::review::{self, Cause, Numbered};
 /// The report on one object, with the error if it is refused.
 pub(in crate::publish) type Committed = (PublishedObject, Option<ServiceError>);
 
+/// Whether the new entries of a document fit. A version that replaces an entry takes no further room.
+pub(in crate::publish) fn has_room(service: &Publisher, decisions: &[Decision]) -> Result<bool, StoreError> {
+    let first_versions = decisions.iter().filter(|decision| decision.earlier.is_empty());
+    let added = Vec::from_iter(first_versions.filter_map(|decision| decision.entry.as_ref()));
+    added.first().map_or(Ok(true), |first| service.review.has_room(first, added.len()))
+}
+
 /// Adds to the waiting room the new entries of a document's objects, each with its own part of the document.
 ///
 /// It precedes the commit, so that a crash loses none.
@@ -32,13 +39,12 @@ pub(in crate::publish) fn add_new_entries(
     document: &PublishDocument,
 ) -> Result<(), PublishError> {
     let is_single_object = decisions.len() == 1;
+    let has_room = has_room(service, decisions)?;
     let mut new = Vec::from_iter(decisions.iter_mut().filter(|new| new.entry.is_some() && new.number.is_none()));
     let Some(first) = new.first().and_then(|decision| decision.entry.as_ref()) else { return Ok(()) };
     let format = service.find_format(first.order.media_type.as_deref());
 
-    // A version that replaces an entry takes no further room.
-    let added = new.iter().filter(|decision| decision.earlier.is_empty()).count();
-    if added > 0 && !service.review.has_room(first, added)? {
+    if !has_room {
         for decision in new.iter_mut().filter(|decision| !decision.planned.causes.contains(&Cause::Saved)) {
             supersede_ahead_of_version(service, &mut decision.planned)?;
         }

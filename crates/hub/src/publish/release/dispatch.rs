@@ -106,6 +106,12 @@ pub(in crate::publish) enum PublishCaller {
 }
 
 impl ReleaseRequest {
+    /// A request with no person, and so no approvals. Content that no other hub may receive stays at this hub.
+    pub fn unattended(native: impl Into<PublishDocument>, order: PublishParameters) -> Self {
+        let mode = PublishMode::Order(PublishParameters { keeps_readers: true, ..order });
+        Self { native: native.into(), mode, publisher: None, hold_s: None }
+    }
+
     /// A request without a hold window, for a version that this hub has made from a stored one.
     pub(in crate::publish) fn for_revision(
         native: PublishDocument,

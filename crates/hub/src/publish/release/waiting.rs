@@ -18,7 +18,7 @@ use cresset_provenance::queues::QueueNumber;
 use super::commit::{add_new_entries, commit};
 use super::decide::{Decision, Submission, decide};
 use crate::catalog::CatalogSummary;
-use crate::catalog::ownership::load_release_table;
+use crate::catalog::ownership::{Owner, load_release_table};
 use crate::error::{ErrorKind, ServiceError};
 use crate::jobs::{Job, Next};
 use crate::order::PublishParameters;
@@ -72,12 +72,16 @@ impl Publisher {
         Ok(entries)
     }
 
-    /// Ends all that waits of an object's versions up to `last`, and returns it.
+    /// Ends all that waits of an object's versions up to `last`, and returns it. Others than its owner must not learn of the
+    /// object, so their contributions stay.
     pub fn end_waiting(&self, uuid: &ObjectUuid, last: ObjectVersion) -> Result<Vec<Numbered>, ServiceError> {
         // A release that is under way may still leave an entry.
         drop(self.room.locks.lock([*uuid].into()));
 
         let mut entries = self.review.find_waiting(uuid)?;
+        if let Some(Owner::Organisation(owner)) = self.catalog.find_owner(uuid)? {
+            entries.extend(self.review.find_contribution_of(uuid, &owner)?);
+        }
         entries.retain(|(_, waiting)| waiting.version <= last);
         self.reject_waiting(&Vec::from_iter(entries.into_iter().map(|(number, _)| number)))
     }
@@ -256,6 +260,8 @@ fn decide_again(
             // Another decision may have come before the lock.
             let mut entries = service.review.load_waiting(entries.iter().map(|(number, _)| *number))?;
             entries.retain(|(_, waiting)| approver.is_some() || waiting.leaves_at().is_some());
+            // Its owner has to be checked and recorded first, so only `publish_contribution` releases one.
+            entries.retain(|(_, waiting)| waiting.contributor().is_none());
 
             match decide_document(service, &entries, approver) {
                 Ok(new) => {
@@ -358,7 +364,7 @@ fn decide_document(
         decision.entry.take_if(|entry| waiting.is_stored && entry.causes.is_empty());
         if let Some(entry) = &mut decision.entry {
             entry.position = waiting.position;
-            entry.hold_number = waiting.hold_number;
+            entry.former_id = waiting.former_id;
             entry.floor.clone_from(&waiting.floor);
             entry.is_stored = waiting.is_stored;
             if waiting.is_stored {

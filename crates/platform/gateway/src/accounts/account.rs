@@ -12,12 +12,13 @@ use cresset_crypto::{RandomnessError, random_secret};
 use cresset_hub::access::{AccountId, Principal};
 use cresset_hub::activity::KeyId;
 use cresset_hub::log::two_person::derive_user_number;
+use cresset_hub::publish::NewContribution;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::assets::Assets;
 use cresset_policy::input::Sector;
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::domain;
-use cresset_protocol::ids::{GroupId, ObjectUuid, SpkiDigest, UnixSeconds};
+use cresset_protocol::ids::{GroupId, ObjectUuid, ObjectVersion, SpkiDigest, UnixSeconds};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -226,6 +227,24 @@ impl Account {
             return self.name.replacen('/', ":", 1);
         }
         format!("account:{}", self.organisation.name)
+    }
+
+    /// Describes a document that it submits for an operator.
+    pub fn describe_contribution(
+        &self,
+        media_type: &str,
+        (object, version): (ObjectUuid, ObjectVersion),
+        title: String,
+    ) -> NewContribution {
+        NewContribution {
+            media_type: media_type.to_owned(),
+            object,
+            version,
+            title,
+            organisation: self.organisation.uuid,
+            account: self.id,
+            source: Some(self.source()),
+        }
     }
 
     /// The number under which the hub records what it publishes.

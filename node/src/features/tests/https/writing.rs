@@ -1,10 +1,10 @@
 //! Drafts, contributions and new versions are visible only to their organisation until they are published.
 
+use cresset_control::contributions::{PublishContribution, RefuseContribution};
 use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::publish::waiting;
-use cresset_misp::contributions::{
-    ContributionEntry, ContributionQueue, ContributionStatus, PublishContribution, RefuseContribution,
-};
+use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
+use cresset_misp::contributions::{ContributionEntry, ContributionQueue, ContributionStatus};
 use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::queues::{Queue, QueueNumber};
@@ -466,6 +466,37 @@ async fn events_of_an_earlier_release_keep_their_owner() {
     assert_eq!(owner(), registered);
     bench.done(&writer, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second", "published": true })).await;
     assert_eq!(bench.out(), ["First", "Second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_contribution_leaves_the_room_when_it_is_edited_deleted_or_withdrawn() {
+    let bench = Bench::open().await;
+    let node = &bench.alone.node;
+    let author = bench.stranger(&["contributes", "need to know"]);
+    let waiting = || node.control.submissions.list_contributions(&bench.accounts).unwrap().contributions;
+    let state = async || bench.view(&author).await.unwrap()["Contribution"]["state"].take();
+    let publish = format!("/events/publish/{DRAFT}");
+
+    bench.done(&author, "/events/add", event(DRAFT, "First", "tlp:green")).await;
+    assert!(node.control.reviews.find_case(waiting()[0].id).is_err(), "`review reject` would tell its author nothing");
+    bench.done(&author, &format!("/attributes/add/{DRAFT}"), json!({ "type": "domain", "value": "a.example" })).await;
+    assert_eq!((waiting().len(), state().await), (0, json!("draft")));
+
+    bench.done(&author, &publish, Value::Null).await;
+    assert_eq!((waiting().len(), state().await), (1, json!("submitted")));
+    bench.done(&author, &format!("/events/delete/{DRAFT}"), Value::Null).await;
+    assert!(waiting().is_empty());
+
+    bench.done(&author, "/events/add", event(DRAFT, "First", "tlp:green")).await;
+    let order = PublishContribution { id: waiting()[0].id, group: None, to: None, dry_run: false };
+    node.control.submissions.publish_contribution(OPERATOR, order).await.unwrap();
+    bench.done(&author, &format!("/events/edit/{DRAFT}"), json!({ "info": "Second", "published": true })).await;
+    assert_eq!(waiting().len(), 1);
+
+    let request =
+        LocalWithdrawalRequest { uuid: uuid_of(DRAFT), class: Class::Error, reason: "wrong".into(), by: "test".into() };
+    cresset_tasks::block_in_place(|| node.services.withdrawals.withdraw(&request)).unwrap();
+    assert_eq!((waiting().len(), state().await), (0, json!("draft")));
 }
 
 /// A constituent may learn a national event's UUID before the hub has the event.
