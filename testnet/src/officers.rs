@@ -33,10 +33,15 @@ impl Officers<'_> {
 
     /// Removes a hub from the roster. Returns the roster file.
     pub(crate) fn remove_hub_from_roster(&mut self, hub: &HubSite) -> Result<PathBuf> {
+        self.change_status("--remove", hub)
+    }
+
+    /// Signs the next roster with this option of `roster next` for a hub. Returns the roster file.
+    pub(crate) fn change_status(&mut self, option: &str, hub: &HubSite) -> Result<PathBuf> {
         let next = self.version + 1;
         let body = self.topology.root.join(format!("roster-{next}.body.cbor"));
         let mut command = self.programs.command("cresset-pki");
-        command.args(["roster", "next", "--remove", &hub.country, "--out"]).arg(&body);
+        command.args(["roster", "next", option, &hub.country, "--out"]).arg(&body);
         let office = self.pki_admin();
         run_program(office.add_roster_arguments(&mut command, self.version, self.consortium), &[0])?;
         office.sign_and_assemble_roster(&body, next, self.consortium)?;

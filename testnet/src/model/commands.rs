@@ -53,7 +53,7 @@ fn commands_of_disturbance(disturbance: &Disturbance) -> &'static [&'static str]
         EmergencyStop => &["sharing stop", "sharing start"],
         BlockOrigin | BlockRecipient => &["peer block", "peer unblock"],
         QuarantineOrigin | BreachOrigin | BreachRecipient => &["peer quarantine"],
-        SuspendOrigin | SuspendRecipient => &["roster import"],
+        SuspendOrigin | SuspendRecipient | QuorumSuspendOrigin => &["roster import"],
         RotateOrigin | RotateRecipient => &["hub renew"],
         LateMember => &["hub init", "hub enrol request", "hub enrol finish", "account add"],
         DaysPass | ClockJumpOrigin | ClockJumpRecipient | FullDiskOrigin | FullDiskRecipient => &[],

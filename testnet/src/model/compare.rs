@@ -42,7 +42,10 @@ pub(super) fn find_output_differences(
     outputs: &[Output],
 ) -> Result<Vec<Fault>> {
     let mut members = Member::value_variants().to_vec();
-    members.retain(|member| model.situation.is_active(*member));
+    members.retain(|member| model.situation.is_compared(*member));
+    if members.is_empty() {
+        return Ok(Vec::new());
+    }
 
     let mut views = Vec::new();
     for &output in outputs {
@@ -70,8 +73,7 @@ fn compare_view_with_model(
     let mut faults = Vec::new();
     for state in model.objects.values() {
         for (marker, content) in state.markers() {
-            let expected =
-                view.to_model_reader().map(|reader| state.expected_visibility(marker, reader, &model.situation));
+            let expected = view.to_model_reader().map(|reader| model.expected_visibility(state, marker, reader));
             let (kind, verb) = match (expected, shown.contains(&marker)) {
                 (None | Some(Visibility::MustNot), true) => (FaultKind::Leak, "shows"),
                 (Some(Visibility::Must), false) if view.output.must_show_all(content) => (FaultKind::Loss, "lacks"),

@@ -78,14 +78,15 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
             hubs.officers.suspend(0, hub.site, &suspension)?;
             import_roster_at_running_hubs(hubs, &suspension)
         }
+        QuorumSuspendOrigin => change_status(hubs, "--suspend", member),
         RotateOrigin | RotateRecipient => rotate_keys(hubs, member),
         LateMember => admit_with_history(hubs, member),
         DaysPass => hubs.clock.advance_wall_clock(DAYS_S),
     }
 }
 
-/// Ends a disturbance (an outage or an operator's action that the test has caused) as an operator would, and waits
-/// until the hubs are connected again. For a restore, this is when the hub loses its disk and returns from the
+/// Ends a disturbance (an outage or an operator's action that the test has caused) as an operator would.
+/// For a restore, this is when the hub loses its disk and returns from the
 /// backup that was taken at the beginning.
 pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     use Disturbance::*;
@@ -120,8 +121,7 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
         Rejection => revert_policy_and_decide_cases(hubs, member, "drop")?,
         Approval | ApprovalAfterRestore | Denial => answer_as_second_person(hubs, disturbance)?,
         Hold => {
-            begin(hubs, CrashOrigin)?;
-            end(hubs, CrashOrigin)?;
+            begin_and_end(hubs, CrashOrigin)?;
             User::Operator.answer(hubs, "approve", "hold")?;
         }
         Recall => approve_and_drop_rule(hubs, &rules::LIMIT)?,
@@ -131,11 +131,17 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
         BlockRecipient => drop(hubs.run_command(Member::At, "peer unblock LU --reason exercise")?),
         QuarantineOrigin | BreachOrigin | BreachRecipient => run_quarantine_command(hubs, member, "--lift")?,
         SuspendOrigin | SuspendRecipient => reinstate_member(hubs, member)?,
+        QuorumSuspendOrigin => change_status(hubs, "--reinstate", member)?,
 
         // These were complete when they began.
         RotateOrigin | RotateRecipient | LateMember | DaysPass => {}
     }
+    Ok(())
+}
 
+fn begin_and_end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
+    begin(hubs, disturbance)?;
+    end(hubs, disturbance)?;
     hubs.network.wait_until_connected()
 }
 
@@ -198,11 +204,9 @@ fn revert_policy_and_decide_cases(hubs: &Hubs<'_>, member: Member, decision: &st
 /// What waits must survive a crash or a restore, which come first.
 fn answer_as_second_person(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     if disturbance == Disturbance::ApprovalAfterRestore {
-        begin(hubs, Disturbance::RestoreOrigin)?;
-        end(hubs, Disturbance::RestoreOrigin)?;
+        begin_and_end(hubs, Disturbance::RestoreOrigin)?;
     } else {
-        begin(hubs, Disturbance::CrashOrigin)?;
-        end(hubs, Disturbance::CrashOrigin)?;
+        begin_and_end(hubs, Disturbance::CrashOrigin)?;
     }
 
     if disturbance == Disturbance::Denial {
@@ -229,6 +233,11 @@ fn reinstate_member(hubs: &Hubs<'_>, member: Member) -> Result<()> {
     let reinstatement = directory.join("reinstatement");
     hubs.officers.reinstate(0, &suspension, &reinstatement)?;
     import_roster_at_running_hubs(hubs, &reinstatement)
+}
+
+fn change_status(hubs: &mut Hubs<'_>, option: &str, member: Member) -> Result<()> {
+    let roster = hubs.officers.change_status(option, hubs.hub(member).site)?;
+    import_roster_at_running_hubs(hubs, &roster)
 }
 
 fn import_roster_at_running_hubs(hubs: &Hubs<'_>, file: &Path) -> Result<()> {

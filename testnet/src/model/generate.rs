@@ -1,5 +1,6 @@
-//! Generates sequences from a seed: all ordered triples, and random ones.
+//! Generates sequences from a seed: all ordered triples, all overlapping pairs of disturbances, and random ones.
 
+use std::iter::repeat;
 use std::ops::RangeInclusive;
 
 use anyhow::{Result, anyhow};
@@ -22,13 +23,11 @@ const RANDOM_DISTURBANCES: usize = 4;
 /// The actions on each object before and during each disturbance.
 const ROUNDS_PER_PHASE: usize = 2;
 
-/// When an action happens, relative to the disturbance.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    Before,
-    During,
-    After,
-}
+/// When an action happens: after this many beginnings and ends of disturbances.
+type Phase = usize;
+
+/// The phases of an object's first publish and of a later action, around two disturbances that overlap.
+const OVERLAP_PHASES: [[Phase; 2]; 4] = [[0, 1], [1, 1], [0, 2], [1, 2]];
 
 type PlacedAction = (Phase, Object, Action);
 
@@ -66,7 +65,7 @@ impl Generator {
         };
         let (erasures, others): (Vec<_>, Vec<_>) = triples.into_iter().partition(needs_own_consortium);
         let parts = [others, erasures].into_iter().filter(|part| !part.is_empty());
-        Ok(parts.map(|part| arrange_actions_around_disturbance(disturbance, &part.concat())).collect())
+        Ok(parts.map(|part| arrange_actions(&[Step::Begin(disturbance), Step::End], &part.concat())).collect())
     }
 
     /// Draws a triple for each change, restriction, order and placement that is possible.
@@ -76,7 +75,7 @@ impl Generator {
             for phases in list_phase_pairs_around_disturbance(disturbance) {
                 triples.extend(self.generate_feasible_action_pair(
                     triples.len() as u32,
-                    disturbance,
+                    &[Step::Begin(disturbance), Step::End],
                     phases,
                     actions,
                 )?);
@@ -85,11 +84,37 @@ impl Generator {
         Ok(triples)
     }
 
+    /// A random `percent` of the ways in which two of these disturbances can overlap, each as its four steps.
+    pub(super) fn choose_overlaps(&mut self, disturbances: &[Disturbance], percent: usize) -> Result<Vec<[Step; 4]>> {
+        let mut frames = Vec::new();
+        for (&first, &second) in disturbances.iter().flat_map(|first| repeat(first).zip(disturbances)) {
+            let orders = [Step::End, Step::EndFirst];
+            frames.extend(orders.map(|end| [Step::Begin(first), Step::Meanwhile(second), end, Step::End]));
+        }
+        frames.retain(|frame| filter_possible_steps(frame) == frame);
+
+        let mut frames = self.draw(Just(frames).prop_shuffle())?;
+        frames.truncate((frames.len() * percent).div_ceil(100));
+        Ok(frames)
+    }
+
+    /// Places each change and each restriction in each possible phase of an overlap, on an object of its own.
+    pub(super) fn generate_overlap_steps(&mut self, frame: &[Step]) -> Result<Vec<Step>> {
+        let mut placed = Vec::new();
+        for action in Action::CHANGES.into_iter().chain(Action::RESTRICTIONS) {
+            for phases in OVERLAP_PHASES {
+                let number = placed.len() as u32;
+                placed.extend(self.generate_feasible_action_pair(number, frame, phases, [Action::Publish, action])?);
+            }
+        }
+        Ok(arrange_actions(frame, &placed.concat()))
+    }
+
     /// Draws objects until both actions are possible with one.
     fn generate_feasible_action_pair(
         &mut self,
         number: u32,
-        disturbance: Disturbance,
+        frame: &[Step],
         phases: [Phase; 2],
         actions: [Action; 2],
     ) -> Result<Option<Vec<PlacedAction>>> {
@@ -97,10 +122,10 @@ impl Generator {
             let object = self.draw(object_strategy(number))?;
             let mut placed = vec![(phases[0], object, actions[0]), (phases[1], object, actions[1])];
             if actions[0] != Action::Publish {
-                placed.insert(0, (Phase::Before, object, Action::Publish));
+                placed.insert(0, (0, object, Action::Publish));
             }
 
-            let steps = arrange_actions_around_disturbance(disturbance, &placed);
+            let steps = arrange_actions(frame, &placed);
             if filter_possible_steps(&steps) == steps {
                 return Ok(Some(placed));
             }
@@ -153,7 +178,7 @@ impl Generator {
         if disturbance.allows_origin_actions_meanwhile() {
             steps.extend(self.draw_and_apply_actions(objects, model)?);
         }
-        model.end_disturbance();
+        model.end_disturbance(0);
         steps.push(Step::End);
         Ok(steps)
     }
@@ -207,12 +232,7 @@ fn list_action_pairs() -> Vec<[Action; 2]> {
 
 /// The phases of two actions if the disturbance comes last, second or first. If it lasts, it covers those next to it.
 fn list_phase_pairs_around_disturbance(disturbance: Disturbance) -> [[Phase; 2]; 3] {
-    use Phase::{After, Before, During};
-    if disturbance.allows_origin_actions_meanwhile() {
-        [[Before, During], [During, After], [During, During]]
-    } else {
-        [[Before, Before], [Before, After], [After, After]]
-    }
+    if disturbance.allows_origin_actions_meanwhile() { [[0, 1], [1, 2], [1, 1]] } else { [[0, 0], [0, 2], [2, 2]] }
 }
 
 /// Actions after which little is left to see, and costly ones, are rarer.
@@ -243,17 +263,14 @@ fn object_strategy(number: u32) -> impl Strategy<Value = Object> {
     )
 }
 
-fn arrange_actions_around_disturbance(disturbance: Disturbance, actions: &[PlacedAction]) -> Vec<Step> {
-    let of_phase = |wanted: Phase| {
-        let in_phase = actions.iter().filter(move |(phase, ..)| *phase == wanted);
-        in_phase.map(|(_, object, action)| Step::Act(*object, *action))
-    };
-
-    let mut steps = Vec::from_iter(of_phase(Phase::Before));
-    steps.push(Step::Begin(disturbance));
-    steps.extend(of_phase(Phase::During));
-    steps.push(Step::End);
-    steps.extend(of_phase(Phase::After));
+/// Puts the actions between the steps of `frame`, which begin and end disturbances.
+fn arrange_actions(frame: &[Step], actions: &[PlacedAction]) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for wanted in 0..=frame.len() {
+        let in_phase = actions.iter().filter(|(phase, ..)| *phase == wanted);
+        steps.extend(in_phase.map(|(_, object, action)| Step::Act(*object, *action)));
+        steps.extend(frame.get(wanted));
+    }
     steps
 }
 
@@ -261,22 +278,41 @@ fn arrange_actions_around_disturbance(disturbance: Disturbance, actions: &[Place
 pub(super) fn filter_possible_steps(steps: &[Step]) -> Vec<Step> {
     let mut model = Model::default();
     let mut possible = Vec::new();
-    for step in steps.iter().chain([&Step::End]) {
+    for &step in steps {
         model.advance_to(0);
-        if !matches!(step, Step::Act(..)) && model.end_disturbance().is_some() {
-            possible.push(Step::End);
+        if matches!(step, Step::Begin(_)) {
+            possible.extend(end_all_disturbances(&mut model));
         }
 
-        let is_possible = match *step {
+        let ongoing = model.situation.ongoing.len();
+        let is_possible = match step {
             Step::Act(object, action) => model.apply_action(object, action).is_some(),
             Step::Begin(disturbance) => model.begin_disturbance(disturbance),
-            Step::End => false,
+            Step::Meanwhile(disturbance) => ongoing == 1 && model.begin_disturbance(disturbance),
+            Step::End => ongoing > 0 && model.end_disturbance(ongoing - 1),
+            Step::EndFirst => ongoing == 2 && model.end_disturbance(0),
         };
         if is_possible {
-            possible.push(*step);
+            possible.push(step);
         }
     }
+
+    model.advance_to(0);
+    possible.extend(end_all_disturbances(&mut model));
     possible
+}
+
+fn end_all_disturbances(model: &mut Model) -> Vec<Step> {
+    let mut steps = Vec::new();
+    while let Some(last) = model.situation.ongoing.len().checked_sub(1) {
+        if model.end_disturbance(last) {
+            steps.push(Step::End);
+        } else {
+            assert!(model.end_disturbance(0), "two disturbances overlap only if one of them can end");
+            steps.push(Step::EndFirst);
+        }
+    }
+    steps
 }
 
 #[cfg(test)]
@@ -291,6 +327,32 @@ mod tests {
 
         assert!(read_back.len() > 300);
         assert_eq!(read_back, generate());
+    }
+
+    #[test]
+    fn every_disturbance_overlaps_another_and_the_steps_read_back() {
+        let mut generator = Generator::new(1, "test");
+        let frames = generator.choose_overlaps(Disturbance::value_variants(), 100).unwrap();
+        for disturbance in Disturbance::value_variants() {
+            assert!(frames.as_flattened().contains(&Step::Meanwhile(*disturbance)), "{disturbance:?}");
+        }
+
+        let crossed = frames.iter().find(|frame| frame.contains(&Step::EndFirst)).unwrap();
+        let steps = generator.generate_overlap_steps(crossed).unwrap();
+        let read_back: Vec<Step> = steps.iter().map(|step| step.to_string().parse().unwrap()).collect();
+        assert_eq!(filter_possible_steps(&read_back), steps);
+    }
+
+    #[test]
+    fn a_stopped_hub_takes_no_orders() {
+        let parse = |text: &str| Vec::from_iter(text.split(',').map(|line| line.parse::<Step>().unwrap()));
+        let possible = |text| filter_possible_steps(&parse(text));
+
+        assert_eq!(possible("begin stop-recipient, meanwhile block-origin"), parse("begin stop-recipient, end"));
+        assert_eq!(
+            possible("begin block-origin, meanwhile stop-recipient, end-first"),
+            parse("begin block-origin, meanwhile stop-recipient, end, end")
+        );
     }
 
     #[test]

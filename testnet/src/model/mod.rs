@@ -40,6 +40,9 @@ pub(crate) struct ModelOptions {
     /// Run this share of all ordered triples of a change, a disturbance and a restriction.
     #[arg(long, group = "sequences", value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
     triples: Option<u8>,
+    /// Run this share of all ways in which two disturbances overlap, each with every change and restriction.
+    #[arg(long, group = "sequences", value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
+    overlaps: Option<u8>,
     /// Run random sequences with at least this many steps in all.
     #[arg(long, group = "sequences", value_name = "STEPS")]
     random: Option<usize>,
@@ -129,6 +132,9 @@ fn load_and_generate_sequences(options: &ModelOptions) -> Result<Vec<Sequence>> 
     if let Some(percent) = options.triples {
         sequences.extend(generate_action_pair_sequences(options.seed, disturbances, percent)?);
     }
+    if let Some(percent) = options.overlaps {
+        sequences.extend(generate_overlap_sequences(options, disturbances, percent)?);
+    }
     sequences.extend(generate_random_sequences(options.seed, disturbances, options.random.unwrap_or_default())?);
 
     // A misspelt name must fail, or the test would pass without running anything.
@@ -148,6 +154,25 @@ fn generate_action_pair_sequences(seed: u64, disturbances: &[Disturbance], perce
             Generator::new(seed, &name).generate_disturbed_action_pair_sequences(*disturbance, percent.into())?;
         for (part, steps) in (1..).zip(parts) {
             sequences.push(Sequence { name: format!("{name}-{part}"), steps });
+        }
+    }
+    Ok(sequences)
+}
+
+/// Generates a sequence for `percent` of the overlaps. Its name has the disturbances, and says whether the first ends first.
+fn generate_overlap_sequences(
+    options: &ModelOptions,
+    disturbances: &[Disturbance],
+    percent: u8,
+) -> Result<Vec<Sequence>> {
+    let mut sequences = Vec::new();
+    for frame in Generator::new(options.seed, "overlaps").choose_overlaps(disturbances, percent.into())? {
+        let words = Vec::from_iter(frame.iter().filter_map(|step| Some(to_word(&step.begun()?))));
+        let name = words.join(if frame.contains(&Step::EndFirst) { "-into-" } else { "-around-" });
+
+        if options.sequence.is_empty() || options.sequence.contains(&name) {
+            let steps = Generator::new(options.seed, &name).generate_overlap_steps(&frame)?;
+            sequences.push(Sequence { name, steps });
         }
     }
     Ok(sequences)
@@ -209,7 +234,7 @@ fn format_summary(steps: &[Step]) -> String {
                 subject = object.to_string();
                 words.push(to_word(action));
             }
-            Step::Begin(_) | Step::End => words.push(step.to_string()),
+            _ => words.push(step.to_string()),
         }
     }
     format!("{subject}: {}", words.join(", "))

@@ -106,7 +106,7 @@ fn prepare_machine(
     programs.clock = Some(clock.shifted.create_for_machine(&site.directory)?);
 
     let fills_disk =
-        |step: &Step| matches!(step, Step::Begin(begun) if begun.is_full_disk() && begun.affected_member() == member);
+        |step: &Step| step.begun().is_some_and(|begun| begun.is_full_disk() && begun.affected_member() == member);
     if steps.iter().any(fills_disk) {
         programs.disk = Some(FillableDisk::create(site)?);
     }
@@ -146,8 +146,9 @@ impl Run<'_> {
         for group in steps.chunk_by(|one, next| matches!((one, next), (Step::Act(..), Step::Act(..)))) {
             match group[0] {
                 Step::Act(..) => self.perform_actions_in_rounds(group)?,
-                Step::Begin(disturbance) => self.begin_disturbance(disturbance)?,
-                Step::End => self.end_disturbance()?,
+                Step::Begin(disturbance) | Step::Meanwhile(disturbance) => self.begin_disturbance(disturbance)?,
+                Step::End => self.end_disturbance(self.model.situation.ongoing.len().saturating_sub(1))?,
+                Step::EndFirst => self.end_disturbance(0)?,
             }
         }
         Ok(())
@@ -186,7 +187,7 @@ impl Run<'_> {
     }
 
     fn perform_jobs_concurrently(&mut self, jobs: &[(Object, Action, Operation)], browser: Option<&Browser>) {
-        let holds = self.model.situation.disturbance == Some(Disturbance::Hold);
+        let holds = self.model.situation.has(Disturbance::Hold);
         let outcomes = map_concurrently(PERFORMERS, jobs, |(object, _, operation)| {
             let uuids = self.uuids.get(&object.number).cloned().unwrap_or_default();
             let mut performer = Performer { hubs: &self.hubs, browser, object: *object, uuids, holds };
@@ -210,7 +211,7 @@ impl Run<'_> {
 
     fn begin_disturbance(&mut self, disturbance: Disturbance) -> Result<()> {
         // A crash interrupts the work on the last actions.
-        if !matches!(disturbance, Disturbance::CrashOrigin | Disturbance::CrashRecipient) {
+        if !disturbance.is_crash() {
             self.await_idle_and_advance_model(ACTION_TIME)?;
         }
 
@@ -220,26 +221,34 @@ impl Run<'_> {
         disturb::begin(&mut self.hubs, disturbance).with_context(|| format!("cannot begin {}", to_word(&disturbance)))
     }
 
-    fn end_disturbance(&mut self) -> Result<()> {
+    fn end_disturbance(&mut self, position: usize) -> Result<()> {
         self.await_idle_and_advance_model(ACTION_TIME)?;
-        let disturbance = self.model.situation.disturbance.context("no disturbance has begun")?;
+        let &(disturbance, since) = self.model.situation.ongoing.get(position).context("no disturbance has begun")?;
         if disturbance.is_breach() {
-            disturb::quarantine(&self.hubs, disturbance.affected_member(), self.model.situation.since)?;
+            disturb::quarantine(&self.hubs, disturbance.affected_member(), since)?;
         }
 
-        if disturbance.has_quarantine() {
+        // A breach counts as a quarantine only once that is ordered.
+        let is_unsettled = self.model.situation.has_any(|ongoing| {
+            !ongoing.allows_origin_actions_meanwhile() || (ongoing.is_breach() && ongoing != disturbance)
+        });
+        if !is_unsettled && disturbance.has_quarantine() {
             // It is lifted before the final comparison of all outputs. Reading MISP's feed counts as a pull, after
             // which an erasure destroys the whole object (`docs/reference/sensitive-content.md`).
             let mut outputs = Output::value_variants().to_vec();
             outputs.retain(|output| *output != Output::MispFeed);
             self.check_outputs_and_record_faults(&outputs)?;
-        } else if disturbance.allows_origin_actions_meanwhile() {
+        } else if !is_unsettled {
             self.check_outputs_and_record_faults(Output::QUICK)?;
         }
 
         self.begun += 1;
-        self.model.end_disturbance();
+        self.model.end_disturbance(position);
         disturb::end(&mut self.hubs, disturbance).with_context(|| format!("cannot end {}", to_word(&disturbance)))?;
+        if !self.model.situation.has_any(Disturbance::cuts_connections) {
+            self.hubs.network.wait_until_connected()?;
+        }
+
         self.await_idle_and_advance_model(if disturbance == Disturbance::DaysPass {
             ACTION_TIME
         } else {
@@ -249,8 +258,10 @@ impl Run<'_> {
     }
 
     fn run_final_checks(&mut self, steps: &[Step]) -> Result<()> {
+        let has_begun = |disturbance| steps.iter().any(|step| step.begun() == Some(disturbance));
+
         // So many withdrawals count as a mass withdrawal, and their receipts are overdue until a person confirms it.
-        if steps.contains(&Step::Begin(Disturbance::DaysPass)) {
+        if has_begun(Disturbance::DaysPass) {
             for member in [Member::Lu, Member::Ee] {
                 self.hubs.run_command(member, "object withdrawals confirm --from AT")?;
             }
@@ -265,7 +276,7 @@ impl Run<'_> {
         disturb::advance_clock_to_slot_end(&self.hubs)?;
 
         // A lost disk takes the records of its last minutes with it (`docs/guides/auditor.md`).
-        let loses_records = steps.contains(&Step::Begin(Disturbance::RestoreOriginEarly));
+        let loses_records = has_begun(Disturbance::RestoreOriginEarly);
         compare::export_and_audit_bundles(
             &self.hubs,
             if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED },
@@ -285,13 +296,11 @@ impl Run<'_> {
 
     /// Unlike people, polling clients also call a hub that is suspended or has a wrong clock.
     fn poll_running_hubs(&mut self) -> Result<()> {
-        // A restore forgets what a client fetched after the backup, and such a client must read everything again.
-        let restore = self.model.situation.disturbance.filter(|disturbance| disturbance.is_restore());
-        let awaiting_restore = restore.map(Disturbance::affected_member);
-
         let running = self.hubs.network.running_hubs();
         for poller in &mut self.pollers {
-            if running.contains(&(poller.member as usize)) && awaiting_restore != Some(poller.member) {
+            // A restore forgets what a client fetched after the backup, and such a client must read everything again.
+            let awaits_restore = self.model.situation.has_at(poller.member, Disturbance::is_restore);
+            if running.contains(&(poller.member as usize)) && !awaits_restore {
                 poller.poll(&self.hubs)?;
             }
         }

@@ -187,6 +187,8 @@ pub(super) enum Disturbance {
     BreachRecipient,
     SuspendOrigin,
     SuspendRecipient,
+    // A new roster suspends AT, and another reinstates it.
+    QuorumSuspendOrigin,
     RotateOrigin,
     RotateRecipient,
     LateMember,
@@ -204,6 +206,7 @@ impl Disturbance {
                 | CrashOrigin
                 | ClockJumpOrigin
                 | SuspendOrigin
+                | QuorumSuspendOrigin
                 | RotateOrigin
                 | RotateRecipient
                 | LateMember
@@ -216,14 +219,55 @@ impl Disturbance {
         use Disturbance::*;
         match self {
             StopOrigin | CrashOrigin | RestoreOrigin | RestoreOriginEarly | BlockOrigin | SuspendOrigin
-            | RotateOrigin | EmergencyStop | DaysPass | DeadTokenOrigin | ClockJumpOrigin | FullDiskOrigin
-            | QuarantineOrigin | BreachOrigin | Hold | Approval | ApprovalAfterRestore | Denial | Recall
-            | StandingRule => Member::At,
+            | QuorumSuspendOrigin | RotateOrigin | EmergencyStop | DaysPass | DeadTokenOrigin | ClockJumpOrigin
+            | FullDiskOrigin | QuarantineOrigin | BreachOrigin | Hold | Approval | ApprovalAfterRestore | Denial
+            | Recall | StandingRule => Member::At,
             StopRecipient | CrashRecipient | RestoreRecipient | Review | Refusal | Rejection | BlockRecipient
             | SuspendRecipient | RotateRecipient | DeadTokenRecipient | ClockJumpRecipient | FullDiskRecipient
             | BreachRecipient => Member::Lu,
             LateMember => Member::Pt,
         }
+    }
+
+    /// Whether it is over as soon as it has begun.
+    pub(super) fn is_instant(self) -> bool {
+        matches!(self, Self::RotateOrigin | Self::RotateRecipient | Self::LateMember | Self::DaysPass)
+    }
+
+    pub(super) fn is_crash(self) -> bool {
+        matches!(self, Self::CrashOrigin | Self::CrashRecipient)
+    }
+
+    /// Whether its hub does not run.
+    pub(super) fn is_outage(self) -> bool {
+        self.is_crash() || matches!(self, Self::StopOrigin | Self::StopRecipient)
+    }
+
+    pub(super) fn is_clock_jump(self) -> bool {
+        matches!(self, Self::ClockJumpOrigin | Self::ClockJumpRecipient)
+    }
+
+    pub(super) fn is_suspension(self) -> bool {
+        matches!(self, Self::SuspendOrigin | Self::SuspendRecipient | Self::QuorumSuspendOrigin)
+    }
+
+    pub(super) fn is_block(self) -> bool {
+        matches!(self, Self::BlockOrigin | Self::BlockRecipient)
+    }
+
+    /// Whether some hubs have no session with each other while it lasts.
+    pub(super) fn cuts_connections(self) -> bool {
+        self.is_outage() || self.is_clock_jump() || self.is_suspension() || self.is_block()
+    }
+
+    /// Whether it is a policy by which LU admits less.
+    pub(super) fn limits_admission(self) -> bool {
+        matches!(self, Self::Review | Self::Refusal | Self::Rejection)
+    }
+
+    /// Whether a hub keeps new versions out of its outputs while it lasts.
+    pub(super) fn sets_versions_aside(self) -> bool {
+        self.has_quarantine() || self.is_full_disk()
     }
 
     pub(super) fn needs_second_person(self) -> bool {
@@ -264,9 +308,21 @@ impl Disturbance {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Act(Object, Action),
-    /// Ends the disturbance before it, if any.
+    /// Ends the disturbances before it, if any.
     Begin(Disturbance),
+    /// Begins a second disturbance while the first lasts.
+    Meanwhile(Disturbance),
+    /// Ends the disturbance that began last.
     End,
+    /// Ends the first of two disturbances, while the second lasts.
+    EndFirst,
+}
+
+impl Step {
+    /// The disturbance that it begins.
+    pub(super) fn begun(self) -> Option<Disturbance> {
+        if let Self::Begin(disturbance) | Self::Meanwhile(disturbance) = self { Some(disturbance) } else { None }
+    }
 }
 
 /// The word for a value in the text form.
@@ -298,7 +354,9 @@ impl fmt::Display for Step {
         match self {
             Self::Act(object, action) => write!(f, "{} {object}", to_word(action)),
             Self::Begin(disturbance) => write!(f, "begin {}", to_word(disturbance)),
+            Self::Meanwhile(disturbance) => write!(f, "meanwhile {}", to_word(disturbance)),
             Self::End => write!(f, "end"),
+            Self::EndFirst => write!(f, "end-first"),
         }
     }
 }
@@ -309,6 +367,8 @@ impl FromStr for Step {
     fn from_str(line: &str) -> Result<Self> {
         match Vec::from_iter(line.split_whitespace())[..] {
             ["end"] => Ok(Self::End),
+            ["end-first"] => Ok(Self::EndFirst),
+            ["meanwhile", disturbance] => Ok(Self::Meanwhile(from_word(disturbance)?)),
             ["begin", disturbance] => Ok(Self::Begin(from_word(disturbance)?)),
             [action, number, format, size, channel, first_label, partner] => {
                 let object = Object {

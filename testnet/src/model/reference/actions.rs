@@ -203,10 +203,10 @@ impl ObjectState {
 
         // LU is the recipient that is disturbed. The policy that it then adopts admits nothing above TLP:GREEN.
         let is_filtered = version.strictest_label_at(Member::Lu) > Some(Label::Green);
-        self.admission = match situation.disturbance {
-            Some(Disturbance::Review) if is_filtered => Admission::Held,
-            Some(Disturbance::Refusal | Disturbance::Rejection) if is_filtered => Admission::Refused,
-            _ => Admission::Admitted,
+        self.admission = match situation.ongoing[..] {
+            _ if !is_filtered || !situation.has_any(Disturbance::limits_admission) => Admission::Admitted,
+            [(Disturbance::Review, _)] => Admission::Held,
+            _ => Admission::Refused,
         };
         self.holders = Self::find_required_recipient_hubs(&version, situation, is_filtered);
 
@@ -217,14 +217,11 @@ impl ObjectState {
 
     /// The hubs that must get a new version. `is_filtered` says that LU's stricter policy would not admit it.
     fn find_required_recipient_hubs(version: &Version, situation: &Situation, is_filtered: bool) -> BTreeSet<Member> {
-        let reaches_lu = match situation.disturbance {
-            Some(Disturbance::Review | Disturbance::Refusal | Disturbance::Rejection) => !is_filtered,
-            // A hub is sent what it has missed, but never TLP:RED.
-            Some(Disturbance::BlockRecipient | Disturbance::SuspendRecipient) => {
-                version.strictest_label_at(Member::Lu) < Some(Label::Red)
-            }
-            _ => true,
-        };
+        // A hub is sent what it has missed, but never TLP:RED.
+        let is_shut_out = situation.has(Disturbance::BlockRecipient) || situation.has(Disturbance::SuspendRecipient);
+        let is_missed = is_shut_out && version.strictest_label_at(Member::Lu) == Some(Label::Red);
+        let is_refused = is_filtered && situation.has_any(Disturbance::limits_admission);
+        let reaches_lu = !is_missed && !is_refused;
 
         let members = Member::value_variants().iter().copied();
         members
@@ -251,7 +248,7 @@ impl ObjectState {
         // A file that the origin has forgotten is a new version, which meets the disturbance like any other.
         let states_no_version = matches!(self.object.format, Format::List | Format::Stix);
         let is_new_version = std::mem::take(&mut self.is_file_forgotten) && states_no_version;
-        let is_delivered = situation.disturbance.is_none() || is_new_version;
+        let is_delivered = situation.ongoing.is_empty() || is_new_version;
         if is_delivered && !self.is_refused() && self.object.channel != Channel::Api {
             self.set_current_version_and_holders(file.clone(), situation);
         }
@@ -308,7 +305,7 @@ impl ObjectState {
         some_if(
             version == self.last_file && self.holders.contains(&Member::At) && self.object.channel != Channel::Api,
         )?;
-        some_if(situation.disturbance.is_none() && !self.is_refused())?;
+        some_if(situation.ongoing.is_empty() && !self.is_refused())?;
         some_if(version.embargo_until.is_none() && version.labels().any(|label| label > Label::Green))?;
         some_if(version.inherited_ceiling.is_none())?;
         some_if(!version.only && version.to.insert(self.object.other_recipient()))?;
@@ -335,7 +332,7 @@ impl ObjectState {
 
     /// The console's editor makes only some changes, and needs the origin's copy and its record of the recipients.
     fn can_correct_in_console(&self, action: Action, situation: &Situation) -> bool {
-        let has_rules = situation.disturbance.is_some_and(Disturbance::has_national_rules);
+        let has_rules = situation.has_any(Disturbance::has_national_rules);
         if has_rules || self.current.is_limited || self.current.inherited_ceiling.is_some() {
             return false;
         }

@@ -3,6 +3,7 @@
 mod actions;
 mod fallback;
 mod national;
+mod overlap;
 mod state;
 mod version;
 mod visibility;
@@ -13,6 +14,7 @@ pub(super) use self::actions::Operation;
 use self::state::{Admission, FalsePositive};
 pub(super) use self::state::{Content, ObjectState, Situation};
 pub(super) use self::version::{Indicator, Label, Reader, Version, Visibility};
+use super::marker::Marker;
 use super::step::{Action, Disturbance, Member, Object};
 
 /// How far [`Disturbance::DaysPass`] moves the clock: past embargoes, retention and the 72 hours until destruction.
@@ -22,6 +24,8 @@ pub(super) const DAYS_S: i64 = 74 * 3_600;
 pub(super) struct Model {
     pub(super) situation: Situation,
     pub(super) objects: BTreeMap<u32, ObjectState>,
+    /// The objects when LU was last known to be up to date, while a disturbance lasts.
+    known_to_lu: BTreeMap<u32, ObjectState>,
 }
 
 impl Model {
@@ -32,10 +36,10 @@ impl Model {
 
     /// Applies an action, and returns what to do at the hubs. `None` if it is not possible now.
     pub(super) fn apply_action(&mut self, object: Object, action: Action) -> Option<Operation> {
-        if !self.situation.is_active(Member::At) {
+        if !self.situation.is_active(Member::At) || self.situation.ended.is_some() {
             return None;
         }
-        let is_stopped = self.situation.disturbance == Some(Disturbance::EmergencyStop);
+        let is_stopped = self.situation.has(Disturbance::EmergencyStop);
         if (is_stopped || self.situation.has_full_disk(Member::At)) && needs_release_by_origin(action) {
             return None;
         }
@@ -56,41 +60,72 @@ impl Model {
         Some(operation)
     }
 
-    /// Returns whether the disturbance is possible.
+    /// Decides whether `reader` must, may or must not see a marker of an object.
+    pub(super) fn expected_visibility(&self, state: &ObjectState, marker: Marker, reader: Reader) -> Visibility {
+        match self.situation.ended {
+            Some(ended) => self.decide_visibility_after_first_end(ended, state, marker, reader),
+            None => state.expected_visibility(marker, reader, &self.situation),
+        }
+    }
+
+    /// Returns whether the disturbance is possible beside the one that lasts, if any.
     pub(super) fn begin_disturbance(&mut self, disturbance: Disturbance) -> bool {
+        if !self.situation.can_begin(disturbance) {
+            return false;
+        }
         if disturbance == Disturbance::LateMember && std::mem::replace(&mut self.situation.has_late_member, true) {
             return false;
         }
 
         // An officer can suspend a hub only once in 30 days.
-        let is_suspension = matches!(disturbance, Disturbance::SuspendOrigin | Disturbance::SuspendRecipient);
-        if is_suspension && !self.situation.once_suspended.insert(disturbance.affected_member()) {
+        if disturbance.is_suspension() && !self.situation.once_suspended.insert(disturbance.affected_member()) {
             return false;
         }
 
-        self.situation.disturbance = Some(disturbance);
-        self.situation.since = self.situation.now;
-        self.objects.values_mut().for_each(ObjectState::remember_fallback);
+        self.remember_what_lu_knows(disturbance);
+        if self.situation.ongoing.is_empty() {
+            self.situation.since = self.situation.now;
+        }
+        if !self.situation.has_any(Disturbance::sets_versions_aside) {
+            self.objects.values_mut().for_each(ObjectState::remember_fallback);
+        }
+
+        self.situation.ongoing.push((disturbance, self.situation.now));
+        self.relax_admission_in_overlap();
         if disturbance == Disturbance::DaysPass {
             self.situation.now += DAYS_S;
         }
         true
     }
 
-    pub(super) fn end_disturbance(&mut self) -> Option<Disturbance> {
-        let disturbance = self.situation.disturbance.take()?;
+    /// Ends the disturbance at this position among those that last. Returns whether that is possible now.
+    pub(super) fn end_disturbance(&mut self, position: usize) -> bool {
+        if !self.situation.can_end(position) {
+            return false;
+        }
+
+        let (disturbance, since) = self.situation.ongoing.remove(position);
+        let other = self.situation.ended.or(self.situation.ongoing.first().map(|(other, _)| *other));
+        self.situation.ended = (!self.situation.ongoing.is_empty()).then_some(disturbance);
+
         for state in self.objects.values_mut() {
-            update_expectations_after_disturbance(state, disturbance, self.situation.since);
+            update_expectations_after_disturbance(state, disturbance, other, since);
             state.answer_group(disturbance, self.situation.now);
         }
-        Some(disturbance)
+        true
     }
 }
 
-/// Updates which hubs must hold an object, at the end of a disturbance that began at `since`.
-fn update_expectations_after_disturbance(state: &mut ObjectState, disturbance: Disturbance, since: i64) {
+/// Updates which hubs must hold an object, at the end of a disturbance that began at `since` and overlapped `other`.
+fn update_expectations_after_disturbance(
+    state: &mut ObjectState,
+    disturbance: Disturbance,
+    other: Option<Disturbance>,
+    since: i64,
+) {
     if disturbance.is_restore() {
         relax_expectations_after_restore(state, disturbance.affected_member(), since);
+        state.relax_after_overlapped_restore(disturbance.affected_member(), other, since);
     }
     state.is_record_lost |= disturbance == Disturbance::RestoreOriginEarly && state.sent_at > since;
 

@@ -16,14 +16,14 @@ impl ObjectState {
 
         if let Some(waiting) = &self.waiting {
             // MISP's API edits the stored version, not the one that waits.
-            let can_wait = situation.disturbance.is_some_and(Disturbance::lets_versions_wait);
+            let can_wait = situation.has_any(Disturbance::lets_versions_wait);
             let can_replace = can_wait && self.object.channel != Channel::Api;
             return !self.is_withdrawn && !waiting.is_rejected && (is_withdrawal || (is_next_file && can_replace));
         }
 
         // These release the same content again, to recipients that the hub remembers.
         let repeats_release = matches!(action, Publish | AddRecipient | Erase | EditUnaddressed | RaiseUnaddressed);
-        let has_rules = situation.disturbance.is_some_and(Disturbance::has_national_rules);
+        let has_rules = situation.has_any(Disturbance::has_national_rules);
         if repeats_release && (has_rules || self.current.is_limited || self.current.has_standing_rule) {
             return false;
         }
@@ -34,9 +34,8 @@ impl ObjectState {
 
     /// Decides a new version under the rules in force. Call it before the version becomes the current one.
     pub(super) fn apply_national_rules(&mut self, version: &mut Version, situation: &Situation) {
-        version.is_limited = situation.disturbance == Some(Disturbance::Recall);
-        version.has_standing_rule =
-            situation.disturbance == Some(Disturbance::StandingRule) && self.follows_standing_rule(version);
+        version.is_limited = situation.has(Disturbance::Recall);
+        version.has_standing_rule = situation.has(Disturbance::StandingRule) && self.follows_standing_rule(version);
 
         // The end of a rule restricts, as its beginning does.
         if version.is_limited || self.current.has_standing_rule {
@@ -59,7 +58,7 @@ impl ObjectState {
     }
 
     fn must_wait(&self, version: &Version, situation: &Situation) -> bool {
-        if situation.disturbance == Some(Disturbance::Hold) {
+        if situation.has(Disturbance::Hold) {
             let is_released = [Member::Lu, Member::Ee].iter().any(|hub| version.strictest_label_at(*hub).is_some());
             return is_released && self.object.channel != Channel::Api;
         }

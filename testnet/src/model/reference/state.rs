@@ -9,57 +9,85 @@ use crate::model::step::{Disturbance, Member, Object};
 #[derive(Clone, Debug, Default)]
 pub(in crate::model) struct Situation {
     pub(in crate::model) now: i64,
-    pub(in crate::model) disturbance: Option<Disturbance>,
-    /// When the disturbance began.
-    pub(in crate::model) since: i64,
+    /// The disturbances that last, each with the time of its beginning. At most two.
+    pub(in crate::model) ongoing: Vec<(Disturbance, i64)>,
+    /// The one of two disturbances that has ended, while the other lasts.
+    pub(in crate::model) ended: Option<Disturbance>,
+    /// When the first of them began.
+    pub(super) since: i64,
     pub(super) has_late_member: bool,
     /// The hubs that the officer has suspended so far.
     pub(super) once_suspended: BTreeSet<Member>,
 }
 
 impl Situation {
+    pub(in crate::model) fn has(&self, disturbance: Disturbance) -> bool {
+        self.has_any(|ongoing| ongoing == disturbance)
+    }
+
+    pub(in crate::model) fn has_any(&self, is_wanted: impl Fn(Disturbance) -> bool) -> bool {
+        self.ongoing.iter().any(|(disturbance, _)| is_wanted(*disturbance))
+    }
+
+    /// Whether such a disturbance happens to this hub.
+    pub(in crate::model) fn has_at(&self, member: Member, is_wanted: impl Fn(Disturbance) -> bool) -> bool {
+        self.has_any(|disturbance| disturbance.affected_member() == member && is_wanted(disturbance))
+    }
+
+    /// Whether such a disturbance lasts, and began before `time`.
+    pub(super) fn has_begun_before(&self, time: i64, is_wanted: impl Fn(Disturbance) -> bool) -> bool {
+        self.ongoing.iter().any(|(disturbance, since)| is_wanted(*disturbance) && *since < time)
+    }
+
+    /// Whether a hub runs with the right time.
+    pub(super) fn is_running(&self, member: Member) -> bool {
+        let is_halted = self.has_at(member, |disturbance| disturbance.is_outage() || disturbance.is_clock_jump());
+        !is_halted && (member != Member::Pt || self.has_late_member)
+    }
+
     /// Whether a hub runs with the right time, and is a member in good standing.
-    pub(in crate::model) fn is_active(&self, member: Member) -> bool {
-        use Disturbance::*;
-        match self.disturbance {
-            Some(StopOrigin | CrashOrigin | SuspendOrigin | ClockJumpOrigin) if member == Member::At => false,
-            Some(StopRecipient | CrashRecipient | SuspendRecipient | ClockJumpRecipient) if member == Member::Lu => {
-                false
-            }
-            _ => member != Member::Pt || self.has_late_member,
-        }
+    pub(super) fn is_active(&self, member: Member) -> bool {
+        self.is_running(member) && !self.has_at(member, Disturbance::is_suspension)
+    }
+
+    /// Whether the model expects anything of a hub's outputs.
+    pub(in crate::model) fn is_compared(&self, member: Member) -> bool {
+        if self.ended.is_some() { member == Member::Lu && self.is_running(member) } else { self.is_active(member) }
     }
 
     /// Whether a hub can know what the origin has done.
     pub(super) fn can_receive_from_origin(&self, member: Member) -> bool {
-        let is_blocked = matches!(self.disturbance, Some(Disturbance::BlockOrigin | Disturbance::BlockRecipient));
-        self.is_active(member) && !(is_blocked && member == Member::Lu)
+        self.is_active(member) && !(self.has_any(Disturbance::is_block) && member == Member::Lu)
     }
 
     /// Whether a hub also admits the origin's new versions. If they wait, it still learns of restrictions.
     pub(super) fn can_admit_from_origin(&self, member: Member) -> bool {
-        let defers = matches!(self.disturbance, Some(Disturbance::QuarantineOrigin | Disturbance::FullDiskRecipient));
+        let defers = self.has(Disturbance::QuarantineOrigin) || self.has(Disturbance::FullDiskRecipient);
         self.can_receive_from_origin(member) && !(defers && member == Member::Lu)
     }
 
     pub(super) fn needs_second_person(&self) -> bool {
-        self.disturbance.is_some_and(Disturbance::needs_second_person)
+        self.has_any(Disturbance::needs_second_person)
     }
 
     pub(super) fn has_full_disk(&self, member: Member) -> bool {
-        self.disturbance.is_some_and(|current| current.is_full_disk() && current.affected_member() == member)
+        self.has_at(member, Disturbance::is_full_disk)
     }
 
     /// Whether `member` has put `sender` in quarantine by the time that outputs are compared.
     pub(super) fn has_quarantined(&self, member: Member, sender: Member) -> bool {
-        let is_suspect =
-            self.disturbance.is_some_and(|current| current.has_quarantine() && current.affected_member() == sender);
-        is_suspect && matches!((member, sender), (Member::Lu, Member::At) | (Member::At, Member::Lu))
+        self.has_at(sender, Disturbance::has_quarantine)
+            && matches!((member, sender), (Member::Lu, Member::At) | (Member::At, Member::Lu))
     }
 
     /// Whether `member` serves at most what `sender` had sent before the disturbance.
     pub(super) fn uses_fallback(&self, member: Member, sender: Member) -> bool {
         self.has_quarantined(member, sender) || (self.has_full_disk(member) && member != sender)
+    }
+
+    /// Whether what was sent at `time` falls under a quarantine or a full disk.
+    pub(super) fn sets_aside(&self, time: i64) -> bool {
+        self.has_begun_before(time, Disturbance::sets_versions_aside)
     }
 }
 

@@ -9,12 +9,7 @@ use crate::model::step::{Disturbance, Member};
 
 impl ObjectState {
     /// Decides whether `reader` must, may or must not see a marker of this object.
-    pub(in crate::model) fn expected_visibility(
-        &self,
-        marker: Marker,
-        reader: Reader,
-        situation: &Situation,
-    ) -> Visibility {
+    pub(super) fn expected_visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
         if self.erased.contains(&(reader.member, marker)) {
             return Visibility::MustNot;
         }
@@ -27,7 +22,7 @@ impl ObjectState {
             Content::Value => self.decide_value_visibility(marker, reader, situation),
             Content::CaseName if self.erased.contains(&(Member::At, marker)) => Visibility::MustNot,
             Content::CaseName
-                if created_at > situation.since && situation.has_quarantined(reader.member, Member::At) =>
+                if situation.sets_aside(created_at) && situation.has_quarantined(reader.member, Member::At) =>
             {
                 Visibility::MustNot
             }
@@ -52,10 +47,12 @@ impl ObjectState {
         }
 
         let (content, created_at) = self.markers[&marker];
-        let is_new_value = content == Content::Value && created_at > situation.since;
-        let is_from_blocked_hub =
-            situation.disturbance == Some(Disturbance::BlockOrigin) && !self.shared.values.contains(&marker);
-        if is_new_value && is_from_blocked_hub { Visibility::MustNot } else { Visibility::May }
+        let is_blocked = situation.has_begun_before(created_at, |disturbance| disturbance == Disturbance::BlockOrigin);
+        if content == Content::Value && is_blocked && !self.shared.values.contains(&marker) {
+            Visibility::MustNot
+        } else {
+            Visibility::May
+        }
     }
 
     fn decide_value_visibility(&self, marker: Marker, reader: Reader, situation: &Situation) -> Visibility {
@@ -77,7 +74,7 @@ impl ObjectState {
 
     /// Whether a hub keeps the current version out of its outputs, because of a quarantine or a full disk.
     fn is_set_aside_at(&self, member: Member, situation: &Situation) -> bool {
-        situation.uses_fallback(member, Member::At) && self.sent_at > situation.since
+        situation.uses_fallback(member, Member::At) && situation.sets_aside(self.sent_at)
     }
 
     /// An earlier version is served, but never what a later one restricts.
@@ -184,7 +181,7 @@ impl ObjectState {
 
     /// A text follows its object, and the value that it quotes (`docs/guides/cases.md`).
     fn decide_text_visibility(&self, text: &Text, reader: Reader, situation: &Situation) -> Visibility {
-        let is_new = text.written_at > situation.since;
+        let is_new = situation.sets_aside(text.written_at);
         if is_new && situation.has_quarantined(reader.member, self.object.partner) {
             return Visibility::MustNot;
         }
@@ -209,7 +206,7 @@ impl ObjectState {
         }
 
         // The version or the case that it belongs to may be set aside.
-        if situation.uses_fallback(reader.member, Member::At) && (is_new || self.sent_at > situation.since) {
+        if situation.uses_fallback(reader.member, Member::At) && (is_new || situation.sets_aside(self.sent_at)) {
             return Visibility::May;
         }
 
