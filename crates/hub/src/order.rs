@@ -5,14 +5,14 @@ use std::ops::Not;
 
 use cresset_interop::Warning;
 use cresset_interop::matching::MATCHABLE_PURPOSE;
-use cresset_policy::release::ReleaseAudit;
-pub use cresset_policy::sharing::OPERATORS;
-use cresset_policy::{Addressing, Ceiling, Lane, Overrides};
+use cresset_policy::{Addressing, Ceiling, Lane, Overrides, ReleaseAudit};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::objects::ObjectRecord;
 use minicbor::{Decode, Encode};
 
 use crate::inputs::DerivationInputs;
+
+pub use cresset_policy::sharing::OPERATORS;
 
 /// The options of a publish, resolved against the roster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]

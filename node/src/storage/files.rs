@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 
 use cresset_hub::config::HubConfig;
 use cresset_hub::state::backend::StorageBackend;
-use cresset_hub::state::data_dir::{self, DataDir, DataDirError, MANIFEST};
-use cresset_hub::state::file_names::is_state_file;
+use cresset_hub::state::data_dir::{self, DataDir, DataDirError, MANIFEST, is_state_file};
 use cresset_hub::state::folder::StateDirectory;
 use cresset_provenance::postgres::FILE_BYTES_MAX;
 

@@ -7,9 +7,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
-use super::cache::Memo;
 use super::grant::ReadGrant;
-use super::handle::ObjectHandle;
+use super::handle::{Memo, ObjectHandle};
 use super::open::AuthorisedView;
 use super::reader::{ReadExtent, Reader};
 

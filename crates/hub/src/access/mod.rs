@@ -8,43 +8,33 @@
 //!
 //! Start with [`Reader::open`] in `open.rs`, which lists the steps of a read and what it refuses.
 
-mod admissions;
 mod attachment;
-mod cache;
 mod changes;
 mod contacts;
 mod correlation;
-mod decision;
 mod extracts;
 mod grant;
 mod handle;
 mod history;
-mod inventory;
-mod lanes;
 mod lineage;
 mod list;
 mod memos;
 mod open;
 mod output;
-mod quarantine;
 mod reach;
 mod reader;
 mod service;
 mod sources;
-mod timeline;
 mod times;
 mod transfer;
-mod visibility;
 
 pub use crate::activity::{AccessAction, AccessRecord, AccountId};
 pub use crate::catalog::{
     DraftProfile, Feed, Follower, Query, RemovedVersion, ScanDirection, SearchTerm, TermMatcher, TimePosition,
     TimelineQuery, ValueMatches,
 };
-pub use admissions::record_admission;
 pub use attachment::AuthorisedManifest;
-pub use cache::Memo;
-pub use changes::ReadCheckpoint;
+pub use changes::{ChangePage, LiveVersion, ReadCheckpoint};
 pub use correlation::{
     COMMON_ABOVE, Correlation, CorrelationHit, EntityTerms, FEATURES_MAX, NameMatch, ObjectNames, RELATED_MAX,
     SharedFeature,
@@ -53,18 +43,16 @@ pub use correlation::{
 pub(crate) use extracts::load_decryptable_layer_rows;
 pub use extracts::{Extract, ExtractKind, Extracted, Extractor, RowWriter, ScannedObject};
 pub use grant::{ReadGrant, Visibility};
-pub use handle::ObjectHandle;
+pub use handle::{Memo, ObjectHandle};
 pub use history::{Unavailability, UnitHistory, VersionStatus};
-pub use inventory::{ChangePage, LiveVersion};
-pub use lanes::{READERS_MAX, ReadLane};
 pub use lineage::InheritedMarkings;
 pub use list::{ObjectDescription, VisibleObject};
 pub use open::AuthorisedView;
-pub use output::{CarriedMarkings, Exit, OutputTarget, TransferBoundary};
+pub use output::{CarriedMarkings, Exit, OutputTarget, READERS_MAX, ReadLane, TransferBoundary};
 pub use reader::{ALL_OBJECTS, Principal, Reader, ScanStep};
 pub use service::{AccessService, AnchoringSummary, DefaultPap, GrowthLimit, HeldBackObject, HeldBackObjects};
 pub use sources::{ObjectSource, Reporter, SourceGrouper, SourceGroups};
-pub use times::ObjectTimes;
+pub use times::{ObjectTimes, record_admission};
 pub use transfer::{
     DeliveredVersions, OpenOfferOutcome, OriginPublication, TransferAssessment, TransferDisclosure, TransferOffer,
     TransferReader, VerifiableView,

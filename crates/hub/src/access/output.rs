@@ -1,14 +1,22 @@
 //! The destination of a read's results, and the fixed limits that it adds to policy.
+//!
+//! The destination also selects the lane of a read. Each lane has its own permits, and bulk reads run at a lower
+//! priority, so that they do not delay look-ups.
 
 use std::collections::BTreeSet;
+use std::thread::{Builder, scope};
 
 use cresset_policy::{Client, DecisionContext, ExportSurface, MarkingClass, Obligation};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{IdentifierRole, Pap, Tlp};
 use minicbor::{Decode, Encode};
+use tokio::runtime::Handle;
 
-use super::lanes::ReadLane;
+use crate::parallel::lower_priority;
+
+/// Maximum number of concurrent reads in each [lane](ReadLane).
+pub const READERS_MAX: usize = 4;
 
 /// Describes where a [`Reader`](super::Reader)'s results are sent. It can only restrict what policy permits.
 ///
@@ -228,6 +236,41 @@ fn may_cross_bridge(class: &MarkingClass, context: &DecisionContext) -> bool {
         && !(names_members || names_countries || is_withheld)
 }
 
+/// The queue in which a read waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ReadLane {
+    /// Reads of a few objects, selected by name or value.
+    Lookup,
+    /// Reads whose cost grows with the pool: lists, manifests, exports and reports.
+    Bulk,
+}
+
+impl ReadLane {
+    /// Runs `work` at this lane's priority, and blocks until it ends.
+    pub fn run_at_lane_priority<T: Send>(self, work: impl FnOnce() -> T + Send) -> T {
+        if self == Self::Lookup {
+            return work();
+        }
+
+        let runtime = Handle::try_current().ok();
+        let mut pending = Some(cresset_tasks::bind_to_context(work));
+        let lowered = || {
+            let _runtime = runtime.as_ref().map(Handle::enter);
+            lower_priority();
+            pending.take().map(|work| work())
+        };
+
+        // Use a new thread, because a lowered priority cannot be raised again.
+        let result = scope(|scope| {
+            let thread = Builder::new().name("bulk-read".to_owned()).spawn_scoped(scope, lowered).ok()?;
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        });
+
+        // If no thread could be created, the caller does the work.
+        result.or_else(|| pending.map(|work| work())).expect("the work has either run or is still pending")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use cresset_policy::ClientKind;
@@ -237,6 +280,7 @@ mod tests {
     use super::*;
 
     const AIR_GAP: TransferBoundary = TransferBoundary::AirGap(Tlp::AmberStrict);
+
     const BRIDGE: TransferBoundary = TransferBoundary::Bridge(Tlp::Green);
 
     fn austria() -> Country {
@@ -294,5 +338,14 @@ mod tests {
         assert!(!AIR_GAP.allows_transfer(&plain, &strip, &Client::ORGANISATION, &now));
         assert!(!AIR_GAP.allows_transfer(&marked, &strip, &Client::new(ClientKind::Constituent), &now));
         assert!(!BRIDGE.allows_transfer(&marked, &strip, &Client::ORGANISATION, &now));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn only_bulk_reads_lose_priority() {
+        let nice = || rustix::process::getpriority_process(None).unwrap();
+        let before = nice();
+        assert_eq!(ReadLane::Bulk.run_at_lane_priority(nice), (before + 10).min(19));
+        assert_eq!(ReadLane::Lookup.run_at_lane_priority(nice), before);
     }
 }

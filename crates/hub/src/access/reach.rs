@@ -17,6 +17,7 @@ use super::reader::Reader;
 use super::service::AccessService;
 use crate::catalog::audiences;
 use crate::catalog::ownership::load_release_table;
+use crate::log::records::find_entry;
 
 /// The hubs that got all of a version that its marking allows every hub to have.
 #[derive(Encode)]
@@ -41,10 +42,7 @@ impl AccessService {
         }
 
         let log = record.object.log;
-        let entry = match local.store.logs.entry(&log, record.object.index) {
-            Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
-            entry => entry?,
-        };
+        let Some(entry) = find_entry(&local.store, &log, record.object.index)? else { return Ok(None) };
 
         let header =
             entry.header.as_ref().and_then(|wire| EnvelopeHeader::from_wire(wire, &local.consortium, &log).ok());

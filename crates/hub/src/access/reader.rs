@@ -14,8 +14,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use parking_lot::Mutex;
 
-use super::decision::AccessDecider;
-use super::grant::ReadGrant;
+use super::grant::{AccessDecider, ReadGrant};
 use super::handle::ObjectHandle;
 use super::output::{Exit, OutputTarget};
 use super::service::{AccessService, HeldBackObjects};
@@ -324,7 +323,7 @@ impl ReadRecorder {
         Self { activity, catalog: access.catalog.clone(), requester, principal, tally: Mutex::default() }
     }
 
-    pub(super) fn actor(&self) -> Actor {
+    fn actor(&self) -> Actor {
         match &self.requester {
             Some(requester) => requester.actor,
             None => Subject::Account(self.principal.account).into(),
@@ -332,7 +331,7 @@ impl ReadRecorder {
     }
 
     /// Adds an object, if it is TLP:AMBER or stricter.
-    pub(super) fn add_object(&self, object: ObjectRead, extent: ReadExtent) {
+    fn add_object(&self, object: ObjectRead, extent: ReadExtent) {
         if object.tlp < Tlp::Amber {
             return;
         }

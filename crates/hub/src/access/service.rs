@@ -15,9 +15,8 @@ use cresset_provenance::objects::ObjectRef;
 use serde::Deserialize;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
-use super::cache::{ObjectProfile, ProfileCache};
-use super::handle::ObjectHandle;
-use super::lanes::{READERS_MAX, ReadLane};
+use super::handle::{ObjectHandle, ObjectProfile, ProfileCache};
+use super::output::{READERS_MAX, ReadLane};
 use crate::activity::AccessRecord;
 use crate::catalog::{Catalog, CatalogSummary, Cursor, Follower};
 use crate::error::ServiceError;

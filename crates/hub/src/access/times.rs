@@ -1,14 +1,15 @@
-//! The three times of an object: observed, reported and received.
+//! The times of an object: when it was observed, reported and received, and when it became visible after a review.
 
 use cresset_interop::dates::StatedDates;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::schema::Schema;
-use cresset_provenance::StoreError;
+use cresset_provenance::{Store, StoreError};
 
-use super::cache::Memo;
 use super::grant::ReadGrant;
-use super::handle::ObjectHandle;
+use super::handle::{Memo, ObjectHandle};
 use super::open::AuthorisedView;
 use super::reader::Reader;
+use crate::tables::Table;
 
 /// The times of an object as one reader sees it, in POSIX seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,4 +91,14 @@ impl Reader<'_> {
         };
         Ok(ObjectTimes::new(dates, handle.stored.0))
     }
+
+    /// When a reviewer last admitted a version of an object.
+    pub fn load_admission_time(&self, object: &ObjectUuid) -> Result<Option<UnixSeconds>, StoreError> {
+        Ok(Table::Admissions.open(&self.access.log.store).get_number(object.hyphenated())?.map(UnixSeconds))
+    }
+}
+
+/// Records that a reviewer admits a version of an object at `time`.
+pub fn record_admission(store: &Store, object: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
+    Table::Admissions.open(store).set_number(object.hyphenated(), time.0)
 }

@@ -16,12 +16,8 @@
 //! - A stored record never changes, and holds no content and no search term.
 
 mod buffer;
-mod offline;
-mod query;
 mod record;
-mod requester;
 mod rows;
-mod seal;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -31,9 +27,7 @@ pub use self::record::{
     AccessAction, AccessRecord, AccountId, Activity, ActivityRecord, Actor, Credential, GapCause, KeyId, ObjectRead,
     Subject, UNKNOWN_USER, WriteAction,
 };
-pub use offline::record_offline_action;
-pub use query::NumberedRecord;
-pub use requester::Requester;
+pub use record::Requester;
 pub use rows::RecordIndex;
-pub use seal::RangeDigest;
-pub use service::{ActivityCounts, ActivityLog};
+pub use service::{ActivityCounts, ActivityLog, NumberedRecord, record_offline_action};
+pub use upkeep::RangeDigest;

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::private::WithdrawCode;
-use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Prefetch, Store, StoreError};
 use minicbor::{Decode, Encode};
@@ -15,6 +14,7 @@ use minicbor::{Decode, Encode};
 use super::Catalog;
 use super::ownership::load_own_versions;
 use crate::log::erasures::find_version_at_leaf;
+use crate::log::records::load_publish_share;
 use crate::tables::{self, RowChange, Table, leaf_name};
 
 /// Identifies an input of a derived object.
@@ -70,8 +70,7 @@ impl Catalog {
             return Ok(sources.iter().map(|source| (source.uuid, source.version)).collect());
         }
 
-        let opening = self.store.logs.opening(&object.log, object.index)?;
-        let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
+        let share = load_publish_share(&self.store, &object.log, object.index)?;
         // An imported object's parent is only its own entry in the partner's log, which does not count as an input.
         let parents = share.filter(|share| share.origin_proof.is_none()).and_then(|share| share.parents);
 

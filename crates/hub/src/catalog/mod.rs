@@ -2,7 +2,6 @@
 //!
 //! The catalog applies no policy. Gateways read through [`crate::access`].
 
-mod additions;
 pub(crate) mod audiences;
 mod editions;
 mod find;
@@ -14,7 +13,6 @@ mod links;
 pub mod manifests;
 mod origins;
 pub mod ownership;
-mod partial;
 pub(crate) mod partner_rosters;
 pub mod stored_view;
 mod summary;
@@ -25,7 +23,6 @@ mod tests;
 mod timeline;
 pub mod unreadable;
 pub(crate) mod views;
-mod word_backfill;
 
 use std::collections::BTreeSet;
 use std::marker::PhantomData;
@@ -39,7 +36,7 @@ use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid, ObjectVersion, UnixSe
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::proven::VerifiedViewCache;
-use cresset_provenance::catalog::Term as Hashed;
+use cresset_provenance::catalog::{CatalogQuery, Term as Hashed};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
@@ -51,14 +48,12 @@ use terms::IndexHasher;
 pub use cresset_provenance::catalog::{
     CatalogScan, Change, ChangeKind, CurrentVersion, Cursor, Page, ScanDirection, TimePosition,
 };
-pub(crate) use find::ValueLocator;
-pub use find::{CandidateOrder, TermMatcher, ValueMatches};
+pub(crate) use find::{BEGINNING_UNITS, ValueLocator, is_leading_or_metadata_unit};
+pub use find::{CandidateOrder, PartialView, TermMatcher, ValueMatches};
 pub use follower::{Follower, RemovedVersion};
 pub(crate) use indexing::{ObjectIdentity, ObjectIndexData};
 pub(crate) use origins::OriginVerificationError;
 pub use origins::TransferOrigin;
-pub use partial::PartialView;
-pub(crate) use partial::{BEGINNING_UNITS, is_leading_or_metadata_unit};
 pub(crate) use partner_rosters::VERSION_STEP;
 pub(crate) use stored_view::BaseVersion;
 pub use summary::{
@@ -76,11 +71,16 @@ type LinkedSince = Mutex<Option<UnixSeconds>>;
 type NewestGraph = Mutex<Option<(ObjectRoot, Graph)>>;
 
 /// Which objects a scan yields. The default is all of them.
-pub type Query = cresset_provenance::catalog::CatalogQuery<SearchTerm>;
+pub type Query = CatalogQuery<SearchTerm>;
 
 /// Whether any unit of a version is marked with a purpose. It reads the record alone.
 pub(crate) fn has_purpose(record: &ObjectRecord, purpose: &str) -> bool {
-    codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).is_ok_and(|marking| marking.purposes.contains(purpose))
+    decode_strictest_marking(record).is_some_and(|marking| marking.purposes.contains(purpose))
+}
+
+/// The strictest marking of a version's units. `None` if the record's cannot be read.
+pub(crate) fn decode_strictest_marking(record: &ObjectRecord) -> Option<Marking> {
+    codec::decode(&record.marking, SHARE_BYTES_MAX).ok()
 }
 
 /// The stored objects. Its methods fail with the store's errors.

@@ -7,11 +7,8 @@ use cresset_crypto::Verifier;
 use cresset_federation::{
     OriginError, OriginProof, Partner, PartnerLinkKind, Partners, TransferDenial, VerifiedOrigin,
 };
-use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, Country, HubId, UnixSeconds};
-use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
-use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
@@ -20,7 +17,8 @@ use thiserror::Error;
 
 use super::ownership::ImportRecord;
 use super::partner_rosters::CachedPartnerChain;
-use super::{Catalog, partner_rosters};
+use super::{Catalog, decode_strictest_marking, partner_rosters};
+use crate::log::records::load_publish_share;
 use crate::membership::MembershipSnapshot;
 
 /// The importing hub has already checked the rosters' dates. Verification here must not depend on the local clock.
@@ -134,8 +132,7 @@ impl Catalog {
         let Some(share) = self.load_share_if_possible_import(record)? else { return Ok(None) };
 
         // Use the stored copy's marking: it may demand anonymity for units that were never sent to other hubs.
-        let marking = codec::decode::<Marking>(&record.marking, SHARE_BYTES_MAX).ok();
-        let is_anonymous = marking.is_none_or(|marking| marking.strip_attribution);
+        let is_anonymous = decode_strictest_marking(record).is_none_or(|marking| marking.strip_attribution);
 
         let origin = self.find_transfer_origin(&membership.roster, &record.origin, &share)?;
         Ok(origin.map(|origin| origin.into_label(is_anonymous)))
@@ -248,8 +245,7 @@ impl Catalog {
     }
 
     fn load_logged_share(&self, record: &ObjectRecord) -> Result<Option<PublishShare>, StoreError> {
-        let opening = self.store.logs.opening(&record.object.log, record.object.index)?;
-        Ok(opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok()))
+        load_publish_share(&self.store, &record.object.log, record.object.index)
     }
 
     fn find_partner(&self, roster: &VerifiedRoster, consortium: &ConsortiumId) -> Option<Partner> {

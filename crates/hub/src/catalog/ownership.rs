@@ -1,22 +1,22 @@
-//! Who owns an object or a STIX id, and what this hub published of an object.
+//! The one register of who owns each object, for all formats and gateways, and what this hub published of an object.
+//!
+//! It also tracks the objects imported from a partner consortium, which this hub publishes without being their author.
 
-mod imported;
-mod register;
 mod stix;
 
 use std::collections::BTreeSet;
 
 use cresset_policy::ReleaseAudit;
-use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid};
+use cresset_protocol::ids::{ConsortiumId, HubId, ObjectRoot, ObjectUuid, ObjectVersion};
 use cresset_protocol::object::sector::Sectors;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
 
 use super::{Catalog, audiences, history};
+use crate::order::Terms;
+use crate::tables::{Table, leaf_name};
 
-pub(crate) use imported::ImportRecord;
-pub(crate) use register::Claimant;
-pub use register::{Owner, derive_source_organisation_id};
 pub use stix::{OwnershipResolver, ReplacedContent, can_have_owner, content_hash};
 
 /// The root in the record of a lost version that went to nobody. Only views state a root.
@@ -141,6 +141,24 @@ pub(crate) fn are_unshared_copies(catalog: &Catalog, copies: &[ObjectRecord]) ->
     Ok(true)
 }
 
+/// Who owns an object, or who asks to change one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Owner {
+    /// Another hub, or this hub for imported objects. The owning organisation is unknown.
+    Hub(HubId),
+    /// This hub's operators, who own whatever no organisation has claimed.
+    Operator,
+    /// An organisation with accounts at this hub, or a source that it polls.
+    Organisation(ObjectUuid),
+}
+
+impl Owner {
+    /// Whether it may change what belongs to `owner`.
+    pub fn may_change(self, owner: Self) -> bool {
+        self == owner || matches!((self, owner), (Self::Operator, Self::Organisation(_)))
+    }
+}
+
 impl Catalog {
     /// The sectors in the release record of one of our own versions. They include those of assets and inputs.
     pub(super) fn load_released_sectors(&self, record: &ObjectRecord) -> Result<Sectors, StoreError> {
@@ -158,6 +176,127 @@ impl Catalog {
         tracing::warn!(object = uuid.hyphenated(), "another hub's object replaces an unshared one with its UUID");
         copies.iter().try_for_each(|copy| self.store.objects.set_status(&copy.object, ObjectStatus::Dropped))
     }
+
+    /// The owner of a stored object, withdrawn or not, whoever may see it.
+    pub fn find_owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
+        self.find_owner_of_versions(&load_accepted_versions(&self.store, object)?)
+    }
+
+    /// What `sharing.toml` calls the source of a stored version. Without stored terms, that follows from its owner.
+    pub(crate) fn find_source(&self, record: &ObjectRecord) -> Result<Option<String>, StoreError> {
+        let stored = Terms::of(record).and_then(|terms| terms.source);
+        if stored.is_some() || record.origin != self.me {
+            return Ok(stored);
+        }
+
+        let Some(Owner::Organisation(owner)) = self.find_owner(&record.object.uuid)? else { return Ok(None) };
+        Ok(self.find_source_of_organisation(&owner))
+    }
+
+    pub(crate) fn find_source_of_organisation(&self, organisation: &ObjectUuid) -> Option<String> {
+        self.source_finders.read().iter().find_map(|find| find(organisation))
+    }
+
+    /// For whom an object is published: its owner or, before its first version is stored, whoever has claimed it.
+    pub fn find_owner_or_claimant(&self, object: &ObjectUuid) -> Result<Owner, StoreError> {
+        if let Some(owner) = self.find_owner(object)? {
+            return Ok(owner);
+        }
+
+        Ok(match self.load_claimant(object)? {
+            Some(claimant) => Owner::Organisation(claimant.organisation),
+            None => Owner::Operator,
+        })
+    }
+
+    /// Assigns a stored object to an organisation, if the operators currently own it.
+    pub fn assign_if_operator_owned(&self, object: &ObjectUuid, organisation: &ObjectUuid) -> Result<(), StoreError> {
+        match self.find_owner(object)? {
+            Some(Owner::Operator) => {
+                self.set_or_clear_claimant(object, Some(Claimant { organisation: *organisation, version: None }))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn find_owner_of_versions(&self, versions: &[ObjectRecord]) -> Result<Option<Owner>, StoreError> {
+        let Some(first) = versions.first() else { return Ok(None) };
+        if let Some(foreign) = versions.iter().find(|record| record.origin != self.me) {
+            return Ok(Some(Owner::Hub(foreign.origin)));
+        }
+        if self.is_imported(&first.object.uuid)? {
+            return Ok(Some(Owner::Hub(self.me)));
+        }
+
+        let is_stored = |version| versions.iter().any(|record| record.object.version == version);
+        let claimant =
+            self.load_claimant(&first.object.uuid)?.filter(|claimant| claimant.version.is_none_or(is_stored));
+        Ok(Some(claimant.map_or(Owner::Operator, |claimant| Owner::Organisation(claimant.organisation))))
+    }
+
+    pub(crate) fn load_claimant(&self, object: &ObjectUuid) -> Result<Option<Claimant>, StoreError> {
+        Ok(Table::OwnershipClaims.open(&self.store).get(object.hyphenated())?.and_then(|row| {
+            let (organisation, version) = row.split_first_chunk()?;
+            let version = version.try_into().ok().map(|bytes| ObjectVersion(u64::from_be_bytes(bytes)));
+            Some(Claimant { organisation: ObjectUuid(*organisation), version })
+        }))
+    }
+
+    /// Sets or removes the organisation that claims an object. Does not sync to disk; the publish that follows does.
+    pub(crate) fn set_or_clear_claimant(
+        &self,
+        object: &ObjectUuid,
+        claimant: Option<Claimant>,
+    ) -> Result<(), StoreError> {
+        let Some(Claimant { organisation, version }) = claimant else {
+            return Table::OwnershipClaims.open(&self.store).remove(object.hyphenated());
+        };
+        let mut row = organisation.0.to_vec();
+        row.extend(version.into_iter().flat_map(|version| version.0.to_be_bytes()));
+        Table::OwnershipClaims.open(&self.store).set(object.hyphenated(), &row)
+    }
+
+    /// Whether this hub has imported an object, withdrawn or not. `false` for objects that another hub imported.
+    pub fn is_imported(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+        Ok(self.load_import_record(uuid)?.is_some())
+    }
+
+    pub(crate) fn load_import_record(&self, uuid: &ObjectUuid) -> Result<Option<ImportRecord>, StoreError> {
+        let Some(import) = Table::Imports.open(&self.store).get_cbor::<ImportRecord>(uuid)? else { return Ok(None) };
+        Ok(self.load_own_copies(uuid)?.iter().any(|record| record.object_root == import.root).then_some(import))
+    }
+
+    /// All copies of an object that this hub published, including withdrawn copies that a later view has replaced.
+    pub(crate) fn load_own_copies(&self, uuid: &ObjectUuid) -> Result<Vec<ObjectRecord>, StoreError> {
+        let mut records = self.store.catalog.object_records(uuid)?;
+        records.retain(|record| record.origin == self.me);
+        Ok(records)
+    }
+
+    pub(crate) fn load_withdrawn_copies(
+        &self,
+        uuid: &ObjectUuid,
+        version: ObjectVersion,
+    ) -> Result<Vec<ObjectRecord>, StoreError> {
+        let mut records = self.load_own_copies(uuid)?;
+        records.retain(|record| record.object.version == version && record.standing != ObjectStatus::Own);
+        Ok(records)
+    }
+
+    pub(crate) fn is_reimport_allowed(&self, copy: &ObjectRef) -> Result<bool, StoreError> {
+        Table::Reimportable.open(&self.store).contains(leaf_name(&copy.log, copy.index))
+    }
+
+    /// Whether a version was withdrawn here, and every such withdrawal allows the partner to send it again.
+    pub(crate) fn may_import_again(&self, uuid: &ObjectUuid, version: ObjectVersion) -> Result<bool, StoreError> {
+        let copies = self.load_withdrawn_copies(uuid, version)?;
+        for record in &copies {
+            if !self.is_reimport_allowed(&record.object)? {
+                return Ok(false);
+            }
+        }
+        Ok(!copies.is_empty())
+    }
 }
 
 /// Whether an operator named hubs or groups for the newest local version.
@@ -165,4 +304,30 @@ pub fn has_named_recipients(catalog: &Catalog, uuid: &ObjectUuid) -> Result<bool
     let Some(newest) = load_own_versions(catalog, uuid)?.pop() else { return Ok(false) };
     let table = load_release_table(catalog, &newest)?;
     Ok(table.is_some_and(|table| !table.named.is_empty() || !table.situation.addressed_groups.is_empty()))
+}
+
+/// The synthetic organisation id of a configured source, such as `taxii/partner`. Each source owns the objects that it delivers.
+pub fn derive_source_organisation_id(name: &str) -> ObjectUuid {
+    ObjectUuid(uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, name.as_bytes()).into_bytes())
+}
+
+/// An organisation that has published an object, or is about to.
+#[derive(Clone, Copy)]
+pub(crate) struct Claimant {
+    pub(crate) organisation: ObjectUuid,
+    /// The claim counts only once this version is stored, so that a cancelled publish does not own what others publish later.
+    pub(crate) version: Option<ObjectVersion>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct ImportRecord {
+    #[n(0)]
+    pub(crate) partner: ConsortiumId,
+    /// `None` if the object was recovered from another hub before the partner's roster was.
+    #[n(1)]
+    pub(crate) origin: Option<HubId>,
+    /// The row is written first, and counts only once a copy with this root is stored.
+    #[n(2)]
+    pub(crate) root: ObjectRoot,
 }

@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use cresset_interop::indicator::Indicator;
 use cresset_interop::observable::Observable;
-use cresset_protocol::ids::UnixSeconds;
+use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::object::marking::{Pap, Tlp};
 use minicbor::{Decode, Encode};
 
@@ -337,7 +337,7 @@ fn format_timestamp(seconds: u64) -> String {
 }
 
 /// The end time of a report without an expiry.
-pub(super) const NEVER: u32 = u32::MAX;
+const NEVER: u32 = u32::MAX;
 
 /// The times of one indicator, in POSIX seconds. It does not depend on the present, so it can be cached with its object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -460,7 +460,7 @@ pub const SCORE_MAX: u8 = 100;
 /// A value is stale below this score: for one source, 47 days after it was last reported or seen.
 pub const RECOMMENDED_MIN_SCORE: u8 = 30;
 
-const DAY_S: f64 = cresset_protocol::ids::SECONDS_PER_DAY as f64;
+const DAY_S: f64 = SECONDS_PER_DAY as f64;
 /// What each further source that reports a value adds to its base score.
 const FURTHER_SOURCE_BONUS: f64 = 10.0;
 
@@ -484,7 +484,7 @@ impl DecayModel {
         (self.base_score + FURTHER_SOURCE_BONUS * f64::from(sources.saturating_sub(1))).min(SCORE_MAX.into())
     }
 
-    pub(super) fn lifetime_s(&self) -> f64 {
+    fn lifetime_s(&self) -> f64 {
         self.lifetime_days * DAY_S
     }
 

@@ -13,8 +13,7 @@ use cresset_protocol::object::marking::Pap;
 use cresset_provenance::StoreError;
 
 use super::assessment::{ExclusionReason, IndicatorReport};
-use super::obstacles::{GrowthCheck, StatedAmber};
-use super::verdict::{CheckedReport, DetectionDecision, Use, Verdict, verdict};
+use super::verdict::{CheckedReport, DetectionDecision, GrowthCheck, StatedAmber, Use, Verdict, verdict};
 use crate::access::{AuthorisedView, Memo, ObjectHandle, ObjectSource, Query, Reader, SearchTerm, SourceGrouper};
 use crate::sightings::{FalsePositives, LatestSightingTimes, SightingService, canonical_values};
 

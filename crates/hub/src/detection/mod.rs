@@ -5,7 +5,6 @@
 
 mod assessment;
 mod detector;
-mod obstacles;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -16,5 +15,4 @@ pub use assessment::{
     assess_reports, parse_min_score,
 };
 pub use detector::IndicatorAssessor;
-pub use obstacles::GrowthCheck;
-pub use verdict::{CheckedReport, DetectionDecision, Use, Verdict, verdict};
+pub use verdict::{CheckedReport, DetectionDecision, GrowthCheck, Use, Verdict, verdict};

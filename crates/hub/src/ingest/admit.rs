@@ -1,7 +1,10 @@
 //! Admission: the ingress policy and the stored objects decide whether a verified view is admitted, held for review or refused.
+//!
+//! An object that came by transfer from a partner consortium must also prove its origin.
 
 use std::collections::BTreeSet;
 
+use cresset_federation::OriginProof;
 use cresset_policy::detectors::{Victims, stated_kind_in};
 use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts, history};
@@ -17,20 +20,29 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
-use super::origin::{self, OriginCheckOutcome};
 use super::payload::{self, ErasedValues, OpenedView};
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope};
-use crate::catalog::{ownership, superseded};
+use crate::catalog::ownership::{self, ImportRecord};
+use crate::catalog::{OriginVerificationError, superseded};
 use crate::policy::to_hub_principal;
 use crate::publish::erasure::search_view;
 use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{ReceivedCase, ReviewQueueCase};
 use crate::suppression::SearchOutcome;
+use crate::tables::Table;
 use crate::{sightings, withdrawal};
 
 /// The object's owner is sent only the code `policy`, and so learns nothing of the erasure.
 const HAS_ERASED_VALUE: &str = "it has a value that was erased here for a data subject";
 const HAS_UNSEARCHED_FILE: &str = "the parser failed on an embedded file, which may have a value that was erased here";
+
+/// Limit on distinct markings in one object. Each costs a policy decision, which blocks other envelopes.
+const CLASSES_MAX: usize = 1 << 12;
+
+/// Attempts (about two minutes in total) to wait for this consortium's roster to list the partner.
+const ATTEMPTS_FOR_PARTNER: u32 = 6;
+/// Attempts (about a day in total) to wait for the partner's roster.
+const ATTEMPTS_FOR_ROSTER: u32 = 300;
 
 /// Another hub's view, with the final decision on it.
 struct DecidedView {
@@ -115,7 +127,7 @@ impl IngestBatch<'_> {
         reception: &mut ProcessedLeaf,
     ) -> Result<(), StoreError> {
         self.sightings.extend(sightings::extract_received_sightings(self.ingest.me, self.ingest.log.now(), view));
-        origin::restore_import_record(self.ingest, view.share())?;
+        restore_import_record(self.ingest, view.share())?;
 
         object.record.standing = ObjectStatus::Own;
         reception.object = Some(object);
@@ -194,7 +206,7 @@ fn hold_if_origin_unproven(
         return Ok(Some(decision));
     }
 
-    Ok(match origin::verify_origin_and_drop_replaced(ingest, record, view.share())? {
+    Ok(match verify_origin_and_drop_replaced(ingest, record, view.share())? {
         OriginCheckOutcome::Verified => Some(AdmissionDecision::Admit),
         OriginCheckOutcome::Waits => None,
         OriginCheckOutcome::Failed(fault) => Some(AdmissionDecision::Hold(NotAcceptedReason::Origin, fault)),
@@ -343,9 +355,6 @@ fn encode_receipt(
     codec::encode(&SlotStatement::Receive { target, outcome, at: ingest.log.now(), reason })
 }
 
-/// Limit on distinct markings in one object. Each costs a policy decision, which blocks other envelopes.
-const CLASSES_MAX: usize = 1 << 12;
-
 /// What becomes of a view. The text explains the reason to this hub's operators.
 enum AdmissionDecision {
     Admit,
@@ -467,4 +476,57 @@ fn decide_class_admission(engine: &Engine, input: &DecisionInput) -> AdmissionDe
     } else {
         AdmissionDecision::Refuse(NotAcceptedReason::Policy, explanation)
     }
+}
+
+/// The result of checking the origin of an object that policy admits.
+enum OriginCheckOutcome {
+    Verified,
+    /// Retry from the inbox. Unlike the review queue, the inbox needs no person and has room for a whole import.
+    Waits,
+    /// Hold the object for review, with this reason.
+    Failed(String),
+}
+
+/// Verifies the origin that another hub claims for a view, if any, and drops the withdrawn copies that it replaces.
+fn verify_origin_and_drop_replaced(
+    ingest: &IngestService,
+    record: &ObjectRecord,
+    share: &PublishShare,
+) -> Result<OriginCheckOutcome, StoreError> {
+    let fault = match ingest.catalog.verify_origin(&ingest.membership.snapshot().roster, &record.origin, share) {
+        // The object does not claim to be an import.
+        Ok(None) => return Ok(OriginCheckOutcome::Verified),
+        Ok(Some(_)) => {
+            // A re-import replaces withdrawn copies, but only after all earlier withdrawals are applied.
+            let is_ready = withdrawal::drop_reimported_copies(&ingest.store, record)?;
+            return Ok(if is_ready { OriginCheckOutcome::Verified } else { OriginCheckOutcome::Waits });
+        }
+        Err(fault) => fault,
+    };
+
+    // Decide whether an unverified origin is tried again. A missing roster may still arrive; any other fault is final.
+    let attempts_max = match fault {
+        OriginVerificationError::Store(error) => return Err(error),
+        OriginVerificationError::NoPartner(_) => ATTEMPTS_FOR_PARTNER,
+        OriginVerificationError::NoRoster => ATTEMPTS_FOR_ROSTER,
+        _ => 0,
+    };
+
+    let inbox_entry = ingest.store.queues.inbox_entry(&record.object.log, record.object.index)?;
+    let attempts = inbox_entry.map_or(0, |entry| entry.attempts);
+    Ok(if attempts < attempts_max { OriginCheckOutcome::Waits } else { OriginCheckOutcome::Failed(fault.to_string()) })
+}
+
+/// Restores the import record of an object when this hub recovers its own view from another hub.
+fn restore_import_record(ingest: &IngestService, share: &PublishShare) -> Result<(), StoreError> {
+    let Ok(Some(proof)) = OriginProof::from_share(share) else { return Ok(()) };
+    if ingest.catalog.is_imported(&share.uuid)? {
+        return Ok(());
+    }
+
+    let verified = ingest.catalog.verify_origin(&ingest.membership.snapshot().roster, &ingest.me, share);
+    let origin = verified.ok().flatten().map(|(_, origin)| origin.hub);
+    let import = ImportRecord { partner: proof.consortium(), origin, root: share.object_root };
+    // Not synced: storing the view syncs it.
+    Table::Imports.open(&ingest.store).set_cbor(share.uuid, &import)
 }

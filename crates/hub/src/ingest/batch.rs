@@ -12,11 +12,11 @@ use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use cresset_provenance::reception::ForeignEnvelope;
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
-use super::keys::{self, AudienceKeys};
+use super::open::{self, AudienceKeys};
 use super::payload::DecryptionOutcome;
 use super::{
     ArrivalRoute, IngestBatch, IngestOutcome, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody,
-    ReceivedEnvelope, admit, blocked, defer_until_upgrade, inbox, open, receive_envelopes,
+    ReceivedEnvelope, admit, defer_until_upgrade, inbox, receive_envelopes,
 };
 use crate::catalog::{audiences, history, partner_rosters};
 use crate::review::not_accepted::NotAcceptedReason;
@@ -95,7 +95,7 @@ impl<'a> IngestBatch<'a> {
                 open::open_envelope(self.ingest, &keys, received)
             }
             // Its origin was blocked while it was being decrypted.
-            DecryptionOutcome::View(_) if blocked::is_deferred_by_sender_block(self.ingest, received) => {
+            DecryptionOutcome::View(_) if super::is_deferred_by_sender_block(self.ingest, received) => {
                 Ok(DecryptionOutcome::KeptFirst)
             }
             opened => Ok(opened),
@@ -223,7 +223,7 @@ impl<'a> IngestBatch<'a> {
 
             // A key for a group without us. Remember that, so as not to wait for it.
             DecryptionOutcome::Outside(audience) => {
-                keys::record_exclusion_from_audience(self.ingest, &received.log, &audience)?;
+                open::record_exclusion_from_audience(self.ingest, &received.log, &audience)?;
                 IngestOutcome::NotForUs
             }
 

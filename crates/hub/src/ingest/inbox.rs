@@ -17,10 +17,9 @@ use cresset_provenance::envelopes::EnvelopeRetention;
 use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 
-use super::blocked::is_blocked;
-use super::keys::is_outside_audience;
 use super::{
-    ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, receive_envelopes,
+    ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, is_blocked,
+    is_outside_audience, receive_envelopes,
 };
 use crate::log::relay::may_fetch_envelope;
 

@@ -1,21 +1,22 @@
 //! Ingest: opens, checks, admits and stores envelopes whose leaves are under a verified checkpoint.
 //!
 //! Start reading at `receive_envelopes`, whose file lists the steps and what is refused.
+//!
+//! Objects of a hub that this hub's operators have blocked still arrive through other hubs. They wait in the inbox,
+//! unopened. So do those that a quarantine covers, except for the notices that `restrictions.rs` finds among them.
+//! Their rows stay due and are skipped, so lifting the block is enough to admit them. Withdrawals are read from the
+//! log, and do not wait.
 
 mod admit;
 mod batch;
-mod blocked;
 mod inbox;
-mod keys;
 mod open;
-mod origin;
 mod patch;
 mod payload;
 mod receive;
 mod restrictions;
 #[cfg(test)]
 mod tests;
-mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +37,7 @@ use zeroize::Zeroizing;
 use crate::catalog::Catalog;
 use crate::counted_lock::{CountedLock, CountedLockGuard};
 use crate::log::LocalLog;
-use crate::membership::Membership;
+use crate::membership::{HubBlockReason, Membership, MembershipSnapshot};
 use crate::policy::PolicyService;
 use crate::review::ReviewQueue;
 use crate::review::not_accepted::NotAcceptedCounts;
@@ -52,15 +53,13 @@ pub(crate) use inbox::{
     ENVELOPE_BYTES_MAX, build_fetch_request, defer_until_upgrade, mark_missing_envelopes_due,
     requeue_deferred_envelopes, retry_due_inbox_rows,
 };
-pub(crate) use keys::is_outside_audience;
-pub(crate) use open::is_content_stored;
+pub(crate) use open::{is_content_stored, is_outside_audience};
 pub(crate) use patch::OpenedPatch;
-pub use payload::find_format_fault;
+pub use payload::{PatchFailure, WaitingPatch, find_format_fault};
 pub(crate) use receive::receive_envelopes;
 pub(crate) use restrictions::{
     WaitCause, apply_restrictions, apply_restrictions_of_large, find_waiting_envelope, is_key_missing,
 };
-pub use waiting::{PatchFailure, WaitingPatch};
 
 /// Envelope bytes per write; a larger envelope is written alone.
 const PENDING_BYTES_MAX: u64 = 16 << 20;
@@ -265,4 +264,23 @@ impl ReceiveError {
     pub(crate) const fn is_damaged_copy(&self) -> bool {
         matches!(self, Self::Store(_) | Self::Open(OpenError::Read(_) | OpenError::Layout(_)))
     }
+}
+
+/// Whether a leaf is from a blocked member, or in quarantine. What a former member has published is left to policy, which refuses it.
+fn is_blocked(snapshot: &MembershipSnapshot, log: &LogId, index: LeafIndex) -> bool {
+    if snapshot.barred.is_empty() && snapshot.quarantines.is_empty() {
+        return false;
+    }
+    let Some(origin) = snapshot.roster.hub_by_log(log) else { return false };
+    let is_hub_blocked = matches!(snapshot.barred.get(&origin.id), Some(HubBlockReason::Blocked(_)));
+    origin.status.in_standing() && (is_hub_blocked || snapshot.is_quarantined(&origin.id, log, index))
+}
+
+/// Whether an envelope must wait for the end of a block.
+fn is_deferred_by_sender_block(ingest: &IngestService, received: &ReceivedEnvelope) -> bool {
+    // A key grant has no content, and the key that opens it may be retired before the block ends.
+    // A direct delivery needs a session, so it came before the block. In a quarantine it is stored, and set aside.
+    received.leaf.kind != LeafKind::KeyGrant
+        && !matches!(received.arrival, ArrivalRoute::Delivered | ArrivalRoute::Notice)
+        && is_blocked(&ingest.membership.snapshot(), &received.log, received.index)
 }

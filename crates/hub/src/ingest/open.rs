@@ -1,25 +1,33 @@
-//! Decrypts an envelope according to its addressing. Commits nothing to the store.
+//! Finds the key of an envelope according to its addressing, and decrypts it. Decrypting commits nothing to the store.
+//!
+//! The audiences that this hub is not in are remembered, so that their envelopes do not wait for a key.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, Write};
+use std::sync::Arc;
 
-use cresset_crypto::envelope::{OpenError, OpenedEnvelope, StanzaChoice, open_direct, open_for_audience, open_grant};
+use cresset_crypto::EncryptionKeyPair;
+use cresset_crypto::envelope::{
+    AudienceKey, OpenError, OpenedEnvelope, StanzaChoice, open_direct, open_for_audience, open_grant,
+};
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, HeaderError, StanzaParams};
-use cresset_protocol::ids::{AudienceId, LeafIndex};
+use cresset_protocol::ids::{AudienceId, HubId, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
+use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::keys::AudienceKeyInfo;
 use cresset_provenance::reception::NewAudienceKey;
 use zeroize::Zeroizing;
 
-use super::keys::{AudienceKeys, active_hub_ids, find_own_encryption_key, find_stanza_roster, is_outside_audience};
 use super::payload::{DecryptionOutcome, ErasedValues, OpenedView, parse_contact_card, verify_payload_or_defer_patch};
-use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, blocked};
+use super::{ArrivalRoute, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope};
 use crate::catalog::ownership::is_complete_copy;
 use crate::publish::erasure::{RedactedView, search_view};
 use crate::suppression::{SearchOutcome, has_embedded_document, limit_parsing};
+use crate::tables::Table;
 use crate::withdrawal;
 
 /// Decrypts and verifies an envelope. A fetched body must match its header even if it is not decrypted, because it
@@ -79,7 +87,7 @@ fn decrypt_unless_handled_or_deferred(
     }
 
     // It also waits while our operator has blocked its sender, unless it is a key grant or a direct delivery.
-    if blocked::is_deferred_by_sender_block(ingest, received) {
+    if super::is_deferred_by_sender_block(ingest, received) {
         return Ok(DecryptionOutcome::KeptFirst);
     }
 
@@ -305,4 +313,77 @@ pub(super) fn decrypt_with_own_key<R: Read + Seek>(
 /// A contact card is accepted only with a PRIVATE leaf, because any other leaf would announce and relay it.
 fn is_private_contact_card(leaf: &Leaf, opening: &Opening) -> bool {
     leaf.kind == LeafKind::Private && RecordKind::of_share(&opening.share) == Some(RecordKind::Contacts)
+}
+
+/// The keys that a batch needs, each unwrapped once.
+pub(super) struct AudienceKeys(BTreeMap<(LogId, AudienceId), Result<Option<AudienceKey>, ReceiveError>>);
+
+impl AudienceKeys {
+    pub(super) fn load(ingest: &IngestService, batch: &[ReceivedEnvelope]) -> Self {
+        let mut keys = BTreeMap::new();
+        for received in batch {
+            if let Addressing::Audience { audience } = received.header.terms().addressing {
+                let name = (received.log, audience);
+                keys.entry(name).or_insert_with(|| load_audience_key(ingest, &received.log, &audience));
+            }
+        }
+        Self(keys)
+    }
+
+    /// The key of an audience, or `None` if this hub does not have it.
+    pub(super) fn get(&self, log: &LogId, audience: &AudienceId) -> Result<Option<&AudienceKey>, ReceiveError> {
+        match self.0.get(&(*log, *audience)) {
+            Some(Ok(key)) => Ok(key.as_ref()),
+            Some(Err(_)) => Err(ReceiveError::AudienceKey),
+            None => Ok(None),
+        }
+    }
+}
+
+fn load_audience_key(
+    ingest: &IngestService,
+    log: &LogId,
+    audience: &AudienceId,
+) -> Result<Option<AudienceKey>, ReceiveError> {
+    let Some((secret, info)) = ingest.store.keys.audience_key(log, audience)? else { return Ok(None) };
+    let key = AudienceKey::from_secret_bytes(secret.as_slice(), &ingest.log.consortium, log, info.serial);
+    Ok(Some(key.map_err(|_| ReceiveError::AudienceKey)?))
+}
+
+/// Records that this hub is outside an audience, so that its envelopes do not wait for a key.
+pub(super) fn record_exclusion_from_audience(
+    ingest: &IngestService,
+    log: &LogId,
+    audience: &AudienceId,
+) -> Result<(), StoreError> {
+    Table::AudienceExclusions.open(&ingest.store).set(format!("{log}/{audience}"), &[1])
+}
+
+pub(crate) fn is_outside_audience(
+    ingest: &IngestService,
+    log: &LogId,
+    audience: &AudienceId,
+) -> Result<bool, StoreError> {
+    Table::AudienceExclusions.open(&ingest.store).contains(format!("{log}/{audience}"))
+}
+
+fn find_stanza_roster(ingest: &IngestService, stanzas: &StanzaParams) -> Result<Arc<VerifiedRoster>, ReceiveError> {
+    let roster = ingest.membership.roster_by_digest(&stanzas.roster_digest);
+    roster.filter(|roster| roster.version() == stanzas.roster_version).ok_or(ReceiveError::UnknownRoster)
+}
+
+fn active_hub_ids(roster: &VerifiedRoster) -> Vec<HubId> {
+    let mut ids: Vec<HubId> = roster.active_hubs().map(|hub| hub.id).collect();
+    ids.sort();
+    ids
+}
+
+/// This hub's encryption key at the given time, or `None` if the roster lists none.
+fn find_own_encryption_key(
+    ingest: &IngestService,
+    roster: &VerifiedRoster,
+    at: UnixSeconds,
+) -> Result<Option<Arc<EncryptionKeyPair>>, ReceiveError> {
+    let Some(entry) = roster.encryption_key_at(&ingest.me, at) else { return Ok(None) };
+    ingest.membership.encryption_key(entry.period).map(Some).ok_or(ReceiveError::KeyNotHeld(entry.period))
 }

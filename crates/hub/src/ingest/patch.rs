@@ -5,7 +5,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use zeroize::Zeroizing;
 
-use super::keys::AudienceKeys;
+use super::open::AudienceKeys;
 use super::payload::DecryptionOutcome;
 use super::{
     IngestOutcome, IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WholeView, inbox, open,

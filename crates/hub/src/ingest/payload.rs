@@ -1,7 +1,10 @@
 //! Verifies the decrypted content of an envelope: a view, a patch or a contact card.
 //!
 //! A view also gets the checks that policy cannot make: a consistent marking, and a usable format.
+//!
+//! A patch waits in a row until it is expanded. Its leaf stays in the inbox, which keeps its key and restores a lost row.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::{self, BufRead, Read, Write};
 use std::thread;
@@ -10,26 +13,30 @@ use cresset_crypto::envelope::{ObjectKey, OpenError, OpenedEnvelope};
 use cresset_interop::{Formats, RebuildError};
 use cresset_policy::detectors::{DetectorError, refuse_classified};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{AudienceId, HubId, UnixSeconds};
+use cresset_protocol::ids::{AudienceId, HubId, LogId, UnixSeconds};
 use cresset_protocol::limits::{CONTACTS_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::membership::contacts::{ContactCard, ContactError, ContactsShare};
-use cresset_protocol::object::marking::{HandlingRules, HeldReason};
+use cresset_protocol::object::marking::{HandlingRules, HeldReason, Marking};
 use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, is_patch};
 use cresset_protocol::object::proven::ViewDigest;
 use cresset_protocol::object::publish_share::{PublishShare, PublishShareError};
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::{ReadError, VerifiedView, ViewError, compressed};
-use cresset_provenance::StoreError;
-use cresset_provenance::large::NewPayload;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::reception::NewAudienceKey;
+use cresset_provenance::{NewPayload, Store, StoreError};
+use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
 
-use super::{IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WaitingPatch, WholeView};
+use super::{IngestService, ReceiveError, ReceivedBody, ReceivedEnvelope, WholeView};
 use crate::catalog::{ObjectIdentity, stored_view};
 use crate::parallel;
+use crate::tables::{Table, leaf_name};
+
+/// How far clocks of two hubs may differ, in seconds.
+const CLOCK_SECONDS_MAX: u64 = 300;
 
 /// Checks that decrypted content (a view of an object) is what its sender logged, and copies it to `tee`. A patch,
 /// which has only the differences from an earlier version, cannot be checked yet and is set aside. Given the
@@ -333,9 +340,6 @@ impl ErasedValues {
     }
 }
 
-/// How far clocks of two hubs may differ, in seconds.
-const CLOCK_SECONDS_MAX: u64 = 300;
-
 /// Why the owner should not have released an object with this marking.
 pub(super) fn find_marking_fault(marking: &HandlingRules, now: UnixSeconds) -> Option<&'static str> {
     let is_held = marking.held.is_some_and(|held| held != HeldReason::Classified);
@@ -363,6 +367,97 @@ pub fn find_format_fault(formats: &Formats, view: &VerifiedView) -> Option<Strin
         Ok(()) => None,
         Err(RebuildError::MediaType(media_type)) => Some(format!("this version does not know `{media_type}`")),
         Err(error) => Some(error.to_string()),
+    }
+}
+
+/// A version that arrived as a patch.
+#[derive(Clone, Debug, Encode, Decode)]
+#[cbor(map)]
+pub struct WaitingPatch {
+    /// The version and its leaf.
+    #[n(0)]
+    pub object: ObjectRef,
+    /// The strictest marking of its view.
+    #[n(1)]
+    pub(crate) marking: Marking,
+    /// `None` before the first attempt.
+    #[n(2)]
+    pub failure: Option<PatchFailure>,
+}
+
+/// The failed attempts to get the whole view of a patch.
+#[derive(Clone, Debug, Encode, Decode)]
+#[cbor(map)]
+pub struct PatchFailure {
+    /// When the first attempt failed.
+    #[n(0)]
+    pub since: UnixSeconds,
+    #[n(1)]
+    pub(crate) next_try: UnixSeconds,
+    /// Why the last attempt failed.
+    #[n(2)]
+    pub reason: String,
+}
+
+impl WaitingPatch {
+    /// Up to `limit` patches of a log in leaf order, from the leaf `first` on.
+    pub(crate) fn load_for_log(store: &Store, log: &LogId, first: u64, limit: usize) -> Result<Vec<Self>, StoreError> {
+        Self::load_rows(store, &format!("{log}/"), &format!("{first:016x}"), limit)
+    }
+
+    /// The logs that have any. Reads one row if there is none.
+    pub(crate) fn list_logs(store: &Store) -> Result<BTreeSet<LogId>, StoreError> {
+        let mut logs = BTreeSet::new();
+        let mut from = String::new();
+        while let Some(patch) = Self::load_rows(store, "", &from, 1)?.pop() {
+            // This sorts after every index.
+            from = format!("{}/~", patch.object.log);
+            logs.insert(patch.object.log);
+        }
+        Ok(logs)
+    }
+
+    pub(crate) fn save(&self, store: &Store) -> Result<(), StoreError> {
+        Table::WaitingPatches.open(store).set_cbor(self.row_name(), self)
+    }
+
+    pub(crate) fn remove(&self, store: &Store) -> Result<(), StoreError> {
+        Table::WaitingPatches.open(store).remove(self.row_name())
+    }
+
+    /// Stores the row, unless an earlier pass of the inbox has done so.
+    pub(super) fn save_and_notify_if_absent(&self, ingest: &IngestService) -> Result<(), StoreError> {
+        if !Table::WaitingPatches.open(&ingest.store).contains(self.row_name())? {
+            self.save(&ingest.store)?;
+            ingest.patch_arrived.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Ends the pause after this patch's last failed attempt, if there was one.
+    pub(super) fn mark_stored_row_due(&self, store: &Store) -> Result<(), StoreError> {
+        let Some(mut stored) = Self::load_rows(store, &self.row_name(), "", 1)?.pop() else { return Ok(()) };
+        let Some(failure) = &mut stored.failure else { return Ok(()) };
+        failure.next_try = UnixSeconds(0);
+        stored.save(store)
+    }
+
+    fn row_name(&self) -> String {
+        leaf_name(&self.object.log, self.object.index)
+    }
+
+    fn load_rows(store: &Store, prefix: &str, from: &str, limit: usize) -> Result<Vec<Self>, StoreError> {
+        let rows = Table::WaitingPatches.open(store).read_range(prefix, from, limit)?;
+        rows.iter().map(|(_, row)| Table::WaitingPatches.decode_cbor(row)).collect()
+    }
+}
+
+impl IngestService {
+    /// Among the first `limit` waiting patches, those whose whole view could be neither built nor fetched so far.
+    pub fn stalled_patches(&self, limit: usize) -> Result<Vec<WaitingPatch>, StoreError> {
+        let mut patches = WaitingPatch::load_rows(&self.store, "", "", limit)?;
+        patches.retain(|patch| patch.failure.is_some());
+        Ok(patches)
     }
 }
 

@@ -49,7 +49,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use cresset_provenance::StoreError;
 
-use super::keys::AudienceKeys;
+use super::open::AudienceKeys;
 use super::payload::DecryptionOutcome;
 use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, open};
 use crate::parallel;

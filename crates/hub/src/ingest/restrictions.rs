@@ -17,10 +17,11 @@ use cresset_protocol::object::view::{self, compressed};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
-use super::batch::receive_envelope;
-use super::keys::{AudienceKeys, is_outside_audience};
+use super::open::{self, AudienceKeys, is_outside_audience};
 use super::payload::OpenedView;
-use super::{ArrivalRoute, IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, inbox, open};
+use super::{
+    ArrivalRoute, IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, inbox, receive_envelope,
+};
 use crate::catalog::superseded::DeliveredSuccessor;
 use crate::log::relay::may_fetch_envelope;
 

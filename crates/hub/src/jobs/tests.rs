@@ -2,8 +2,7 @@ use std::time::Instant;
 
 use futures::FutureExt;
 
-use super::failures::WAIT_S_MAX;
-use super::*;
+use super::{WAIT_S_MAX, *};
 
 const SHORT: Duration = Duration::from_millis(20);
 const LONG: Duration = Duration::from_secs(3_600);

@@ -33,7 +33,6 @@ pub struct LifecycleService {
 }
 
 pub mod audit_bundle;
-mod common_prefix;
 pub mod current_log;
 pub mod enrol;
 mod key_periods;
@@ -45,5 +44,4 @@ pub(crate) mod rebuild;
 pub mod recover;
 pub mod renewal;
 pub mod repair;
-pub mod republish;
 pub mod succession;

@@ -14,6 +14,7 @@ use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, TreeSize};
 use cresset_protocol::log::leaf::Leaf;
 use cresset_provenance::envelopes::EnvelopeRetention;
 use cresset_provenance::{SpooledBytes, Store, StoreError};
+use cresset_tasks::block_in_place;
 
 use super::LifecycleService;
 use crate::ingest::{self, ArrivalRoute, ReceivedBody, ReceivedEnvelope};
@@ -120,9 +121,7 @@ async fn recover_envelopes_and_save_progress(
     let (recovered, missing) = recover_envelopes(lifecycle, &leaves).await?;
 
     // Have the database rows that derive from these entries rebuilt in the background.
-    cresset_tasks::block_in_place(|| {
-        rebuild_queue::enqueue_own_leaves(&lifecycle.log, &lifecycle.log.id, leaves.clone())
-    })?;
+    block_in_place(|| rebuild_queue::enqueue_own_leaves(&lifecycle.log, &lifecycle.log.id, leaves.clone()))?;
 
     // If an active hub has not been asked yet, the next attempt starts at the first missing envelope. Otherwise the
     // search is over.
@@ -208,7 +207,7 @@ async fn recover_envelope(
     let arrival = ArrivalRoute::Stored;
     let received = ReceivedEnvelope { log: lifecycle.log.id, index, leaf, header, body, arrival };
 
-    match cresset_tasks::block_in_place(|| ingest::receive_envelope(&lifecycle.sync.ingest, received)) {
+    match block_in_place(|| ingest::receive_envelope(&lifecycle.sync.ingest, received)) {
         Ok(_) => Ok(true),
         Err(error) if error.is_damaged_copy() => {
             tracing::warn!(%index, %error, "an envelope of this log is damaged here");
@@ -270,7 +269,7 @@ async fn ensure_envelope_stored(
 
 /// Stores a fetched envelope. Returns false if it was erased on purpose, and so must not come back.
 fn store_fetched_envelope(store: &Store, digest: &HeaderDigest, body: SpooledBytes) -> Result<bool, StoreError> {
-    match cresset_tasks::block_in_place(|| store.envelopes.take_back_envelope(digest, body)) {
+    match block_in_place(|| store.envelopes.take_back_envelope(digest, body)) {
         Ok(()) => Ok(true),
         Err(StoreError::Erased) => Ok(false),
         Err(error) => Err(error),

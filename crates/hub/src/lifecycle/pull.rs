@@ -34,7 +34,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_network::{EntriesRequest, RequestError};
+use cresset_network::{EntriesRequest, PathRequest, RequestError};
 use cresset_protocol::ids::{HubId, LeafIndex, TreeSize, UnixSeconds};
 use cresset_protocol::limits::ENTRIES_REQUEST_LEAVES_MAX;
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
@@ -43,10 +43,10 @@ use cresset_protocol::log::events::HubEvent;
 use cresset_protocol::log::package::{Package, PackageError};
 use cresset_protocol::log::writer::answers_needed;
 use cresset_provenance::{Store, StoreError};
+use cresset_tasks::block_in_place;
 use thiserror::Error;
 
 use super::{LifecycleService, own_envelopes};
-use crate::lifecycle::common_prefix::{self, CommonPrefixError};
 use crate::log::status::LogStatus;
 use crate::log::{LocalLog, erasures};
 use crate::policy;
@@ -60,6 +60,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 const RETRY: Duration = Duration::from_secs(3);
 /// Tolerated clock skew when deciding whether a tree head was signed while this node ran.
 const CLOCK_SKEW_S: u64 = 5;
+
+const LOOK_PERIOD: Duration = Duration::from_millis(200);
 
 /// Records that this disk lost the whole log: it counts as complete only after enough hubs have answered.
 pub(crate) fn mark_whole_log_lost(store: &Store) -> Result<(), StoreError> {
@@ -78,7 +80,7 @@ pub async fn run_log_recovery(lifecycle: Arc<LifecycleService>) {
         lifecycle.log.state.peer_is_ahead.notified().await;
 
         // Signing on from an incomplete log would fork it.
-        cresset_tasks::block_in_place(|| lifecycle.log.writer.pause());
+        block_in_place(|| lifecycle.log.writer.pause());
         if !retry_until_recovered(&lifecycle).await {
             return;
         }
@@ -97,7 +99,7 @@ pub async fn run_log_recovery(lifecycle: Arc<LifecycleService>) {
 
 /// Resumes the log writer. If that fails, schedules another round of recovery.
 async fn resume_writer(lifecycle: &LifecycleService) {
-    match cresset_tasks::block_in_place(|| lifecycle.log.writer.resume()) {
+    match block_in_place(|| lifecycle.log.writer.resume()) {
         Ok(()) => lifecycle.log.state.set_status(LogStatus::Writer),
         Err(error) => {
             tracing::error!(%error, "the log is recovered, but its writer does not start; retrying");
@@ -164,7 +166,7 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
         refuse_diverged_history(lifecycle, &peers, newest, initial_size).await?;
 
         let head = lifecycle.sync.to_stored_head(&lifecycle.log.id, newest).ok_or(PullError::NobodyAhead)?;
-        cresset_tasks::block_in_place(|| lifecycle.store.logs.commit_head(&lifecycle.log.id, &head))?;
+        block_in_place(|| lifecycle.store.logs.commit_head(&lifecycle.log.id, &head))?;
     }
 
     own_envelopes::mark_recovery_start(lifecycle, initial_size)?;
@@ -172,10 +174,10 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
     Table::LogLost.open(&lifecycle.store).set("", &[])?;
 
     // The restored database is older than these leaves, and has to catch up with what they record.
-    cresset_tasks::block_in_place(|| stop_if_log_is_newer(&lifecycle.log));
-    cresset_tasks::block_in_place(|| erasures::apply_new_erasures(&lifecycle.log))?;
-    let settled = cresset_tasks::block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
-    cresset_tasks::block_in_place(|| policy::reapply_policy_after_recovery(lifecycle.publisher.policy()))?;
+    block_in_place(|| stop_if_log_is_newer(&lifecycle.log));
+    block_in_place(|| erasures::apply_new_erasures(&lifecycle.log))?;
+    let settled = block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
+    block_in_place(|| policy::reapply_policy_after_recovery(lifecycle.publisher.policy()))?;
 
     let recovered_size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
     tracing::info!(from = initial_size.0, to = recovered_size.0, ?settled, "recovered this hub's log from peers");
@@ -193,7 +195,7 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
 
 /// Moves the unsigned leaves back into the queue, and returns the size of the log without them.
 fn requeue_unsigned_leaves(lifecycle: &LifecycleService) -> Result<TreeSize, StoreError> {
-    let requeued = cresset_tasks::block_in_place(|| lifecycle.store.set_aside_unsigned(&lifecycle.log.id))?;
+    let requeued = block_in_place(|| lifecycle.store.set_aside_unsigned(&lifecycle.log.id))?;
     if requeued > 0 {
         tracing::info!(leaves = requeued, "requeued the unsigned leaves");
     }
@@ -238,7 +240,7 @@ async fn refuse_diverged_history(
             continue;
         }
 
-        match common_prefix::is_prefix_of_peer_head(lifecycle, *hub, newest, signed_size).await {
+        match is_prefix_of_peer_head(lifecycle, *hub, newest, signed_size).await {
             Ok(true) => return Ok(()),
             Ok(false) => return Err(PullError::Diverged { hub: *hub, size: newest.checkpoint.size }),
             Err(error) => last_error = error.into(),
@@ -260,7 +262,7 @@ async fn fetch_missing_leaves(lifecycle: &Arc<LifecycleService>, peers: PeerHead
         }
     }
 
-    if cresset_tasks::block_in_place(|| lifecycle.store.is_incomplete(&lifecycle.log.id))? {
+    if block_in_place(|| lifecycle.store.is_incomplete(&lifecycle.log.id))? {
         return Err(last_error);
     }
     Ok(())
@@ -334,7 +336,7 @@ async fn fetch_leaves_from_peer(
         // One deadline covers the whole response, so that a slow peer cannot stall the recovery.
         let download = async {
             while let Some(bytes) = packages.next().await? {
-                cresset_tasks::block_in_place(|| verify_and_store_package(lifecycle, hub, head, &bytes))?;
+                block_in_place(|| verify_and_store_package(lifecycle, hub, head, &bytes))?;
                 update_log_recovery_status(lifecycle, None);
             }
             Ok::<_, PullError>(())
@@ -404,8 +406,6 @@ enum PullError {
     Store(#[from] StoreError),
 }
 
-const LOOK_PERIOD: Duration = Duration::from_millis(200);
-
 /// Waits for an operator if the restore found no current journal. Call it before anything is served.
 pub(crate) fn stop_if_journal_was_lost(log: &LocalLog) {
     if load_horizon(log.data_dir.fence_dir()) == Some(NO_HORIZON) {
@@ -429,7 +429,7 @@ pub(crate) async fn trust_once_log_is_complete(log: Arc<LocalLog>) {
         tokio::time::sleep(LOOK_PERIOD).await;
     }
     if load_horizon(log.data_dir.fence_dir()).is_some_and(|horizon| horizon != NO_HORIZON) {
-        cresset_tasks::block_in_place(|| forget_horizon(&log));
+        block_in_place(|| forget_horizon(&log));
     }
 }
 
@@ -453,4 +453,62 @@ fn forget_horizon(log: &LocalLog) {
     if let Err(error) = remove_horizon(log.data_dir.fence_dir()) {
         tracing::warn!(%error, "cannot record that the restore is over; the hub may wait for an operator again");
     }
+}
+
+/// The longest prefix of the first `size` leaves that a peer does not contradict. Leaves that the peer lacks count as agreed.
+pub(crate) async fn find_common_log_prefix_size(
+    lifecycle: &Arc<LifecycleService>,
+    hub: HubId,
+    head: &SignedCheckpoint,
+    size: TreeSize,
+) -> Result<TreeSize, CommonPrefixError> {
+    let comparable = size.min(head.checkpoint.size);
+    if is_prefix_of_peer_head(lifecycle, hub, head, comparable).await? {
+        return Ok(size);
+    }
+
+    // Binary search: every prefix of a common prefix is common.
+    let mut common = 0;
+    let mut diverged = comparable.0;
+    while diverged - common > 1 {
+        let middle = common + (diverged - common) / 2;
+        if is_prefix_of_peer_head(lifecycle, hub, head, TreeSize(middle)).await? {
+            common = middle
+        } else {
+            diverged = middle
+        }
+    }
+    Ok(TreeSize(common))
+}
+
+/// Whether the first `size` leaves here are a prefix of a peer's verified tree head, which is not smaller.
+async fn is_prefix_of_peer_head(
+    lifecycle: &Arc<LifecycleService>,
+    hub: HubId,
+    head: &SignedCheckpoint,
+    size: TreeSize,
+) -> Result<bool, CommonPrefixError> {
+    let checkpoint = &head.checkpoint;
+    let local_frontier = lifecycle.store.logs.tree(&lifecycle.log.id)?.frontier_at(size)?;
+    if size == TreeSize(0) || size == checkpoint.size {
+        return Ok(size == TreeSize(0) || local_frontier.root() == checkpoint.root);
+    }
+
+    // The inclusion proof of leaf `size` contains the hashes of the peer's tree over all earlier leaves.
+    let index = LeafIndex(size.0);
+    let request = PathRequest { log: lifecycle.log.id, index, size: checkpoint.size, root: checkpoint.root };
+    let path = lifecycle.network.request_path(hub, request).await.map_err(|_| CommonPrefixError::NoAnswer(hub))?;
+    let peer_frontier = path.frontier_before(index, checkpoint).map_err(|_| CommonPrefixError::NoAnswer(hub))?;
+    Ok(peer_frontier == local_frontier)
+}
+
+/// Why the common prefix is unknown.
+#[derive(Debug, Error)]
+pub enum CommonPrefixError {
+    /// The peer gives no proof.
+    #[error("hub `{0}` did not prove how much of this log matches its copy")]
+    NoAnswer(HubId),
+    /// A database error.
+    #[error(transparent)]
+    Store(#[from] StoreError),
 }

@@ -21,6 +21,7 @@ use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::SlotShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
+use cresset_tasks::block_in_place;
 use serde::Serialize;
 
 use super::enrol::recovery::fingerprint;
@@ -30,7 +31,7 @@ use crate::catalog::ownership::{has_unknown_recipients, is_complete_copy};
 use crate::catalog::{Catalog, CurrentVersion};
 use crate::ingest::WaitingPatch;
 use crate::log::status::{self, RecoveredEnvelopeCounts};
-use crate::log::{erasures, log_keys, opening_backup, opening_journal};
+use crate::log::{erasures, log_keys, openings};
 use crate::policy::PolicyError;
 use crate::quarantine::for_each_object;
 use crate::state::orders::UNCONFIRMED_RESTORE;
@@ -86,12 +87,12 @@ pub async fn recover_hub(
     let openings = recover_openings(lifecycle, recovery_keys).await?;
 
     report_progress("rebuilding the records of what was published");
-    cresset_tasks::block_in_place(|| rebuild::rebuild_catalog_from_own_logs(lifecycle))?;
+    block_in_place(|| rebuild::rebuild_catalog_from_own_logs(lifecycle))?;
 
     // What could not be recovered does not fail the recovery, but the operator has to know of it.
     let leaves = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
     let mut warnings = describe_losses(lifecycle)?;
-    warnings.extend(cresset_tasks::block_in_place(|| accept_listed_recovery_key(lifecycle, recovery_keys)));
+    warnings.extend(block_in_place(|| accept_listed_recovery_key(lifecycle, recovery_keys)));
 
     Ok(HubRecoveryReport { origin: lifecycle.log.origin.to_string(), leaves, openings, envelopes, warnings })
 }
@@ -113,10 +114,10 @@ fn accept_listed_recovery_key(lifecycle: &LifecycleService, given: &[EncryptionK
 
 /// Returns a warning for each kind of data that the recovery could not bring back.
 fn describe_losses(lifecycle: &LifecycleService) -> Result<Vec<String>, StoreError> {
-    let mut warnings = cresset_tasks::block_in_place(|| describe_incomplete_objects(lifecycle.publisher.catalog()))?;
+    let mut warnings = block_in_place(|| describe_incomplete_objects(lifecycle.publisher.catalog()))?;
     warnings.extend(describe_lost_statements(lifecycle)?);
     warnings.extend(describe_lost_encryption_key(lifecycle));
-    warnings.extend(cresset_tasks::block_in_place(|| describe_signing_delay(lifecycle)));
+    warnings.extend(block_in_place(|| describe_signing_delay(lifecycle)));
     if lifecycle.membership.snapshot().is_restore_unconfirmed {
         warnings.push(UNCONFIRMED_RESTORE.to_owned());
     }
@@ -250,7 +251,7 @@ async fn recover_openings(
     }
 
     // The local journal may have openings that no backup has yet.
-    cresset_tasks::block_in_place(|| opening_journal::restore_lost_openings(&lifecycle.log))?;
+    block_in_place(|| openings::restore_lost_openings(&lifecycle.log))?;
 
     // A backup may hold what was erased after it was made.
     erasures::rewind_cursors(&lifecycle.log, TreeSize(0))?;
@@ -314,7 +315,7 @@ async fn restore_backup(
     }
 
     // The peer is not trusted, so check that these are the bytes that our log names.
-    let Some((header, body)) = opening_backup::from_stored_bytes(&lifecycle.log, &candidate.header, &envelope) else {
+    let Some((header, body)) = openings::from_stored_bytes(&lifecycle.log, &candidate.header, &envelope) else {
         tracing::warn!(%hub, index = %candidate.index, "a hub sent data that is not the requested backup");
         return Ok(false);
     };

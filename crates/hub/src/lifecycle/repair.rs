@@ -10,6 +10,7 @@ use cresset_protocol::ids::{ConsortiumId, HubId, LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::entry::{CheckedEntry, Entry, EntryError};
 use cresset_protocol::log::package::{Package, PackageError};
 use cresset_provenance::{StorageProblem, Store, StoreError};
+use cresset_tasks::block_in_place;
 use thiserror::Error;
 
 use super::LifecycleService;
@@ -33,14 +34,14 @@ pub async fn run_repair_loop(lifecycle: Arc<LifecycleService>, mut job: Job<'_>)
 
 fn retry_full_disk(lifecycle: &LifecycleService) -> Result<(), StoreError> {
     if lifecycle.store.trouble() == Some(StorageProblem::Full) {
-        cresset_tasks::block_in_place(|| lifecycle.store.try_writing())?;
+        block_in_place(|| lifecycle.store.try_writing())?;
         tracing::info!("there is room on the disk again");
     }
     Ok(())
 }
 
 async fn repair_gaps(lifecycle: &Arc<LifecycleService>) -> Result<(), StoreError> {
-    for (log, range) in cresset_tasks::block_in_place(|| lifecycle.store.logs.gaps())? {
+    for (log, range) in block_in_place(|| lifecycle.store.logs.gaps())? {
         // Fetch the leaves of one gap from peers.
         let filler =
             GapFiller { store: &lifecycle.store, network: &lifecycle.network, consortium: lifecycle.log.consortium };
@@ -50,7 +51,7 @@ async fn repair_gaps(lifecycle: &Arc<LifecycleService>) -> Result<(), StoreError
         }
 
         // The recovered leaves may include a WITHDRAW or ERASE.
-        if let Err(error) = cresset_tasks::block_in_place(|| erasures::apply_new_erasures(&lifecycle.log)) {
+        if let Err(error) = block_in_place(|| erasures::apply_new_erasures(&lifecycle.log)) {
             tracing::error!(%error, "cannot apply the erasures in the recovered leaves");
         }
     }
@@ -69,7 +70,7 @@ pub async fn wait_for_disk_recovery(lifecycle: &LifecycleService, pause: Duratio
     loop {
         tick.tick().await;
         if refused() {
-            match cresset_tasks::block_in_place(|| lifecycle.store.try_disk()) {
+            match block_in_place(|| lifecycle.store.try_disk()) {
                 Ok(()) => return,
                 Err(error) => tracing::error!(error = error.with_causes(), "cannot write to the disk"),
             }
@@ -106,12 +107,12 @@ impl GapFiller<'_> {
     async fn fill_from_peer(&self, hub: HubId, log: LogId, gap: Range<u64>) -> Result<(), RepairError> {
         // A gap covers a whole bundle, whose newest leaves may be intact here and not yet at any peer.
         let read = |index| self.store.logs.entry(&log, LeafIndex(index)).ok()?.check(&self.consortium, &log).ok();
-        let intact: Vec<_> = cresset_tasks::block_in_place(|| (gap.start + 1..gap.end).rev().map_while(read).collect());
+        let intact: Vec<_> = block_in_place(|| (gap.start + 1..gap.end).rev().map_while(read).collect());
         let range = gap.start..gap.end - intact.len() as u64;
 
         let mut entries = self.fetch_range(hub, log, range).await?;
         entries.extend(intact.into_iter().rev().map(CheckedEntry::into_entry));
-        Ok(cresset_tasks::block_in_place(|| self.store.logs.fill_gap(&log, gap, &entries))?)
+        Ok(block_in_place(|| self.store.logs.fill_gap(&log, gap, &entries))?)
     }
 
     /// Fetches and checks the entries of `range` from one hub.

@@ -6,6 +6,7 @@
 pub mod expiry;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use cresset_crypto::RandomnessError;
 use cresset_crypto::envelope::{
@@ -45,7 +46,7 @@ struct AudienceKeyState {
 }
 
 struct ActiveAudienceKey {
-    key: std::sync::Arc<AudienceKey>,
+    key: Arc<AudienceKey>,
     until: UnixSeconds,
     envelopes: u64,
     /// Whether its key grant is durably logged. Until then only the publish that grants the key may use it.
@@ -54,7 +55,7 @@ struct ActiveAudienceKey {
 
 /// The encryption key for a set of recipient hubs, and the log entry that distributes it, to be logged before its first use.
 pub struct GrantedAudienceKey {
-    pub key: std::sync::Arc<AudienceKey>,
+    pub key: Arc<AudienceKey>,
     /// KEYGRANT leaf; absent if it is in the log already.
     pub(crate) grant: Option<NewLeaf>,
 }
@@ -128,7 +129,7 @@ impl AudienceKeyManager {
         state.open.retain(|(digest, _), open| *digest == snapshot.roster.digest() && open.is_in_force(maker.time));
 
         // Other publishes get the key only once its grant is logged.
-        let key = std::sync::Arc::new(key);
+        let key = Arc::new(key);
         state.open.insert(audience, ActiveAudienceKey { key: key.clone(), until, envelopes: 1, logged: false });
         Ok(GrantedAudienceKey { key, grant: Some(grant) })
     }
@@ -169,7 +170,7 @@ impl AudienceKeyState {
 }
 
 /// The keys of all active hubs in one period, each marked as a member or not.
-pub fn collect_recipient_keys<'a>(
+fn collect_recipient_keys<'a>(
     snapshot: &'a MembershipSnapshot,
     members: &BTreeSet<HubId>,
     now: UnixSeconds,

@@ -10,7 +10,8 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::{Store, StoreError};
 
-use super::{LocalLog, opening_journal, read_progress_mark, write_progress_mark};
+use super::records::load_publish_share;
+use super::{LocalLog, openings, read_progress_mark, write_progress_mark};
 use crate::tables::Table;
 
 const ENTRIES_PER_READ: u64 = 1_024;
@@ -73,7 +74,7 @@ fn erase_referenced_leaf_content(
     if let Some(extent) = extent {
         erase_version_copies_at_leaf(local, target)?;
         if extent == ErasedExtent::PayloadAndOpening {
-            opening_journal::remove_opening_of_leaf(local, &leaf.hash())?;
+            openings::remove_opening_of_leaf(local, &leaf.hash())?;
             local.store.logs.erase_opening(&local.id, target)?;
         }
     }
@@ -120,7 +121,6 @@ fn may_be_later_release(local: &LocalLog, record: &ObjectRecord, target: LeafInd
         return Ok(true);
     }
 
-    let opening = local.store.logs.opening(&local.id, record.object.index)?;
-    let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
+    let share = load_publish_share(&local.store, &local.id, record.object.index)?;
     Ok(share.is_some_and(|share| share.origin_proof.is_some()))
 }

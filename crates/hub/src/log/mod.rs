@@ -1,23 +1,21 @@
 //! The local log: its writer, its status, and the builders of its leaves.
+//!
+//! A hub that is leaving the consortium logs no more releases.
 
 pub mod anchoring;
 pub mod audiences;
-pub mod departure;
 pub mod erasures;
 pub(crate) mod event_spool;
 pub mod events;
 pub mod halt;
 pub mod log_keys;
-pub mod opening_backup;
-pub(crate) mod opening_journal;
+pub mod openings;
 pub(crate) mod outbox;
-mod private;
 pub mod proofs;
 pub mod read_only;
 pub(crate) mod rebuild_queue;
 pub mod records;
 pub mod relay;
-mod signing_status;
 pub mod status;
 pub(crate) mod supersession;
 pub mod two_person;
@@ -29,21 +27,23 @@ use cresset_network::transport::Clock;
 use cresset_protocol::ids::{ConsortiumId, HubId, LogId, UnixSeconds};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_provenance::{AppendResponse, LogWriter, Store, StoreError};
-use tokio::sync::Notify;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
 
 use self::audiences::AudienceKeyManager;
-use self::departure::DepartureState;
 use self::event_spool::EventSpool;
 use self::read_only::ReadOnlyLogs;
 use self::records::LeafMaker;
 use self::status::LogState;
 use self::urgency::UrgentWorkTracker;
 use crate::activity::ActivityLog;
+use crate::error::ServiceError;
 use crate::jobs::JobFailures;
 use crate::membership::Membership;
-use crate::state::confirmed_clock::ConfirmedClock;
+use crate::state::clock::ConfirmedClock;
 use crate::state::data_dir::DataDir;
 use crate::state::disk_reserve::DiskReserve;
+use crate::state::orders::LeaveDecision;
 use crate::tables::Table;
 
 /// The local log, and the identity and membership that its leaves are written under.
@@ -128,4 +128,56 @@ pub fn is_append_accepted(answer: &AppendResponse) -> bool {
 
 pub(crate) fn is_durable(answer: &AppendResponse) -> bool {
     matches!(answer, AppendResponse::Signed { .. } | AppendResponse::Pending { .. } | AppendResponse::Queued)
+}
+
+/// Whether this hub is leaving, and how far it is.
+#[derive(Debug)]
+pub struct DepartureState {
+    order: watch::Sender<Option<Arc<LeaveDecision>>>,
+    trouble: Mutex<Option<String>>,
+}
+
+impl DepartureState {
+    pub(crate) fn resume(order: Option<LeaveDecision>) -> Self {
+        Self { order: watch::Sender::new(order.map(Arc::new)), trouble: Mutex::default() }
+    }
+
+    /// The request to leave, if there is one.
+    pub fn leave_decision(&self) -> Option<Arc<LeaveDecision>> {
+        self.order.borrow().clone()
+    }
+
+    /// Whether the hub has stopped receiving and releasing.
+    pub fn is_requested(&self) -> bool {
+        self.order.borrow().is_some()
+    }
+
+    /// Starts leaving. The request must already be on disk.
+    pub fn begin(&self, order: LeaveDecision) {
+        self.order.send_replace(Some(Arc::new(order)));
+    }
+
+    /// Why the last step failed, if it did.
+    pub fn last_error(&self) -> Option<String> {
+        self.trouble.lock().clone()
+    }
+
+    /// Fails if the hub is leaving.
+    pub fn check_not_leaving(&self) -> Result<(), ServiceError> {
+        match self.leave_decision() {
+            None => Ok(()),
+            Some(leaving) => {
+                Err(ServiceError::usage_error(format!("this hub is leaving the consortium: {}", leaving.order)))
+            }
+        }
+    }
+
+    /// Waits for a request to leave.
+    pub async fn wait_for_decision(&self) -> Option<Arc<LeaveDecision>> {
+        self.order.subscribe().wait_for(Option::is_some).await.ok()?.clone()
+    }
+
+    pub(crate) fn set_last_error(&self, trouble: Option<String>) {
+        *self.trouble.lock() = trouble;
+    }
 }

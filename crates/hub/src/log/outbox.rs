@@ -3,11 +3,11 @@
 use cresset_protocol::envelope::header_digest_of_wire;
 use cresset_protocol::ids::{HeaderDigest, HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::Leaf;
-use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::{Delivery, QueueNumber};
 
 use super::LocalLog;
+use super::records::load_publish_share;
 use crate::tables::Table;
 
 /// The next try of a permanently refused delivery. It stays visible, and is retried only when its recipient reconnects.
@@ -121,6 +121,5 @@ fn find_delivered_object(local: &LocalLog, delivery: &Delivery) -> Result<Option
     if local.store.envelopes.is_erased(&digest)? {
         return Ok(None);
     }
-    let opening = local.store.logs.opening(&log, index)?;
-    Ok(opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok()).map(|share| share.uuid))
+    Ok(load_publish_share(&local.store, &log, index)?.map(|share| share.uuid))
 }

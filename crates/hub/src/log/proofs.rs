@@ -11,7 +11,7 @@ use cresset_provenance::logs::StoredHead;
 use cresset_provenance::{AppendResponse, StoreError};
 
 use super::LocalLog;
-use super::records::build_blinded_record;
+use super::records::{build_blinded_record, find_entry};
 use crate::error::ServiceError;
 
 /// Collects one checkpoint per log, covering all leaves proven from that log.
@@ -38,10 +38,8 @@ impl<'a> CoveringCheckpoints<'a> {
         index: LeafIndex,
         opening: Opening,
     ) -> Result<Option<LoggedLeaf>, StoreError> {
-        let leaf = match self.local.store.logs.entry(&log, index) {
-            Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => return Ok(None),
-            entry => entry?.leaf,
-        };
+        let Some(entry) = find_entry(&self.local.store, &log, index)? else { return Ok(None) };
+        let leaf = entry.leaf;
         if opening.check(&self.local.consortium, &log, &leaf).is_err() {
             return Ok(None);
         }

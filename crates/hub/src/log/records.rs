@@ -1,16 +1,16 @@
-//! Builds log leaves. Each commits to a blinded record with a part for recipients (the share) and a part for the auditor.
+//! Builds log leaves, and reads them back. Each commits to a blinded record with a part for recipients (the share) and a part for the auditor.
 
 use cresset_crypto::envelope::{EnvelopeDraft, Payload};
 use cresset_crypto::{RandomnessError, random_bytes};
 use cresset_protocol::envelope::{EnvelopeHeader, RelayScope};
-use cresset_protocol::ids::{Binding, ConsortiumId, HubId, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::ids::{Binding, ConsortiumId, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind, WithdrawReason};
 use cresset_protocol::log::public::PublicShare;
 use cresset_protocol::log::record::{AuditPart, Blinding, Opening};
-use cresset_provenance::NewLeaf;
-use cresset_provenance::large::SpooledBytes;
+use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::queues::Delivery;
+use cresset_provenance::{NewLeaf, SpooledBytes, Store, StoreError};
 
 /// The log and time that leaves are built for.
 #[derive(Clone, Copy)]
@@ -116,4 +116,22 @@ impl<'a> LeafMaker<'a> {
         let commitment = opening.commitment(self.consortium, self.log, kind, flags);
         Leaf { kind, flags, time: self.time, commitment, binding }
     }
+}
+
+/// The entry at `index`, or `None` if it is not mirrored yet or lies in a damaged range.
+pub(crate) fn find_entry(store: &Store, log: &LogId, index: LeafIndex) -> Result<Option<Entry>, StoreError> {
+    match store.logs.entry(log, index) {
+        Err(StoreError::OutOfRange { .. } | StoreError::Gap { .. }) => Ok(None),
+        entry => entry.map(Some),
+    }
+}
+
+/// The publication record of the view at a leaf. `None` if this hub lacks the opening, or the leaf is not a view.
+pub(crate) fn load_publish_share(
+    store: &Store,
+    log: &LogId,
+    index: LeafIndex,
+) -> Result<Option<PublishShare>, StoreError> {
+    let opening = store.logs.opening(log, index)?;
+    Ok(opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok()))
 }

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::Notify;
 
-pub use crate::log::signing_status::{SigningStatus, current_signing_status, describe_wait_for_log_keys};
+pub use super::halt::{SigningStatus, current_signing_status, describe_wait_for_log_keys};
 use crate::log::two_person::TwoPersonRule;
 
 /// What prevents appending to the local log, apart from the writer's start-up check.

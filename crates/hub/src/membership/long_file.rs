@@ -1,9 +1,11 @@
-//! Reading a roster file or a packet of any length in bounded memory.
+//! Handles a roster chain of any length in bounded memory: reads it from a file or a packet, and divides it into
+//! messages that each fit into a frame.
 
 use std::io::{self, Read};
+use std::iter::Peekable;
 
 use cresset_protocol::codec;
-use cresset_protocol::limits::ROSTER_FRAME_BYTES_MAX;
+use cresset_protocol::limits::{ROSTER_FRAME_BYTES_MAX, ROSTERS_PER_MESSAGE_MAX};
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::packet::{
     OTHER_PARTS_BYTES_MAX, PACKET_BYTES_MAX, PACKET_PARTS_MAX, Packet, PartKind,
@@ -16,6 +18,8 @@ use thiserror::Error;
 const ITEM_BYTES_MAX: usize = ROSTER_FRAME_BYTES_MAX;
 /// A roster file is a map with the single key 0.
 const ROSTER_FILE_START: [u8; 2] = [0xa1, 0x00];
+
+const FRAME_BYTES: usize = 64;
 
 /// Why a long file cannot be read.
 #[derive(Debug, Error)]
@@ -191,6 +195,27 @@ impl<R: Read> Input<R> {
     }
 }
 
+/// Takes as many rosters as fit into one message, and at least one. The message is empty if none is left.
+pub(crate) fn take_message<E>(
+    rosters: &mut Peekable<impl Iterator<Item = Result<SignedRoster, E>>>,
+) -> Result<Vec<SignedRoster>, E> {
+    let mut message = Vec::new();
+    let mut bytes = FRAME_BYTES;
+    while message.len() < ROSTERS_PER_MESSAGE_MAX {
+        // A failure is reported by the message that would begin with it, so that the rosters before it still go out.
+        match rosters.peek() {
+            Some(Ok(next)) => bytes = bytes.saturating_add(codec::encode(next).len()),
+            Some(Err(_)) if message.is_empty() => {}
+            _ => break,
+        }
+        if bytes > ROSTER_FRAME_BYTES_MAX && !message.is_empty() {
+            break;
+        }
+        message.extend(rosters.next().transpose()?);
+    }
+    Ok(message)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -246,5 +271,32 @@ mod tests {
             let (taken, rest) = shorten(&file).unwrap();
             assert!(taken.is_empty() && rest == file);
         }
+    }
+
+    fn roster(bytes: usize) -> SignedRoster {
+        SignedRoster { body: vec![0; bytes], signatures: Vec::new(), rescue: None }
+    }
+
+    /// An attacker with stolen keys could pad two conflicting rosters until they no longer fit in one frame.
+    #[test]
+    fn large_rosters_travel_one_by_one_and_small_ones_together() {
+        let sizes = |lengths: &[usize]| {
+            let mut rosters = lengths.iter().map(|bytes| Ok::<_, ()>(roster(*bytes))).peekable();
+            let messages = std::iter::repeat_with(|| take_message(&mut rosters).unwrap());
+            let messages = Vec::from_iter(messages.take_while(|message| !message.is_empty()));
+            assert!(messages.iter().all(|message| codec::encode(message).len() < ROSTER_FRAME_BYTES_MAX));
+            messages.iter().map(Vec::len).collect::<Vec<_>>()
+        };
+        assert!(sizes(&[]).is_empty());
+        assert_eq!(sizes(&[10, 5 << 20, 5 << 20, 10, 10]), [2, 3]);
+        assert_eq!(sizes(&[8 << 20, 8 << 20]), [1, 1]);
+        assert_eq!(sizes(&[10; 65]), [64, 1]);
+    }
+
+    #[test]
+    fn the_rosters_before_an_unreadable_one_are_sent() {
+        let mut rosters = [Ok(roster(1)), Err("damaged"), Ok(roster(2))].into_iter().peekable();
+        assert_eq!(take_message(&mut rosters), Ok(vec![roster(1)]));
+        assert_eq!(take_message(&mut rosters), Err("damaged"));
     }
 }

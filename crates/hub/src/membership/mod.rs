@@ -2,18 +2,15 @@
 //!
 //! `Membership` alone accepts rosters and suspensions. Other code reads an atomically swapped snapshot and subscribes to changes.
 //! Only the newest rosters are in memory; the others are in the data directory.
+//!
+//! First contact: the roster in the welcome bundle may be outdated, and list hubs that were removed since. Nothing is released
+//! under it until more than half of its hubs have confirmed it (`protocol-spec/05-membership.md` section 4).
 
 mod accept;
 mod conflicts;
-pub mod first_contact;
-pub(crate) mod history;
 pub mod long_file;
-pub(crate) mod portions;
 pub mod revocation;
-mod revocation_import;
-mod snapshot;
-mod suspensions;
-mod switch;
+pub(crate) mod snapshot;
 #[cfg(test)]
 mod tests;
 
@@ -22,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use cresset_crypto::{EncryptionKeyPair, Verifier};
-use cresset_network::{PeerRosterState, transport};
+use cresset_network::{NetworkHandle, PeerRosterState, transport};
 use cresset_protocol::ids::{HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::membership::chain::{ChainError, RosterChain};
 use cresset_protocol::membership::roster::{GroupDocument, RosterBody, SignedRoster};
@@ -37,16 +34,20 @@ use tokio::sync::watch;
 
 use self::conflicts::RivalRosters;
 use self::snapshot::{EncryptionKeys, StoredMembership, build_snapshot, build_transport_membership};
+use crate::error::ServiceError;
 use crate::state::data_dir::{DataDir, DataDirError};
 use crate::state::orders::OperatorRestrictions;
 
+pub use self::accept::SwitchError;
 pub use self::conflicts::RosterConflict;
 pub use self::snapshot::{BlockedHubs, HubBlockReason, MembershipSnapshot};
-pub use self::switch::SwitchError;
 
 /// The time for re-verifying stored rosters and suspensions, which were checked against the clock when accepted. A clock that was
 /// set back since must neither stop this hub from starting nor reinstate a suspended hub.
 const LATER: UnixSeconds = UnixSeconds(u64::MAX);
+
+/// A hub that catches up reads the grants of several logs at once, and those of one time name the same few versions.
+const CACHED_ROSTERS_MAX: usize = 4;
 
 /// Verifies and stores rosters and suspensions, and publishes the resulting snapshot.
 pub struct Membership {
@@ -92,7 +93,7 @@ impl Membership {
             return Err(MembershipError::NotListed(roster.version()));
         }
 
-        history::verify_group_grants(&chain, &data_dir)?;
+        snapshot::verify_group_grants(&chain, &data_dir)?;
 
         // Load all that can shut out a listed hub: suspensions, local blocks and revoked certificates.
         let suspensions = load_suspensions(&data_dir, &chain)?;
@@ -178,7 +179,7 @@ impl Membership {
     }
 
     /// Replaces the revocations; full sessions with revoked certificates end.
-    pub(crate) fn set_revocations(&self, revocations: transport::Revocations) {
+    fn set_revocations(&self, revocations: transport::Revocations) {
         let _state = self.state.lock();
         let transport = transport::Membership::clone(&self.transport.borrow()).with_revocations(Arc::new(revocations));
         self.transport.send_replace(Arc::new(transport));
@@ -377,9 +378,6 @@ pub enum MembershipError {
     Transport(#[from] transport::MembershipError),
 }
 
-/// A hub that catches up reads the grants of several logs at once, and those of one time name the same few versions.
-const CACHED_ROSTERS_MAX: usize = 4;
-
 /// The rosters of `chain` from `first` on, conflicting ones included. Each is read only when it is asked for.
 fn read_rosters_from(
     chain: RosterChain,
@@ -391,4 +389,37 @@ fn read_rosters_from(
         let roster = chain.load_roster(&summary.digest, &data_dir, &Verifier)?;
         Ok((summary.version, roster.ok_or(ChainError::Archive(summary.version))?.signed().clone()))
     })
+}
+
+/// Holds releases back until a majority has confirmed the first roster.
+#[derive(Clone)]
+pub struct FirstContactCheck {
+    membership: Arc<Membership>,
+    network: NetworkHandle,
+}
+
+impl FirstContactCheck {
+    /// Counts the peers of `network` as confirmations.
+    pub fn new(membership: Arc<Membership>, network: NetworkHandle) -> Self {
+        Self { membership, network }
+    }
+
+    /// Fails until a majority has confirmed the roster. After that it always succeeds, since the roster only moves
+    /// forward.
+    pub fn require_confirmed_roster(&self, now: UnixSeconds) -> Result<(), ServiceError> {
+        let awaits = self.membership.data_dir.is_roster_unconfirmed();
+        if !awaits.map_err(|error| ServiceError::retryable_error(error.to_string()))? {
+            return Ok(());
+        }
+        // A peer gets an unrestricted session only if it has the same newest roster, so such a session is a confirmation.
+        let agreeing = self.network.full_peers().into_iter().map(|peer| peer.hub);
+        let named_by: Vec<HubId> = agreeing.chain([self.membership.me]).collect();
+        self.membership.check_majority_confirms_roster(&named_by, now).map_err(|error| {
+            ServiceError::retryable_error(format!("the roster is not confirmed yet: {error}")).with_hint(
+                "the hub continues automatically once enough other hubs are connected; `cresset peer list` shows them",
+            )
+        })?;
+        tracing::info!(hubs = named_by.len(), "a majority of the hubs has confirmed the roster");
+        self.membership.data_dir.mark_roster_confirmed().map_err(ServiceError::from)
+    }
 }

@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 use rustls::pki_types::CertificateDer;
 use thiserror::Error;
 
-pub use super::revocation_import::{ImportedRevocationList, import_list};
+pub use super::accept::{ImportedRevocationList, import_list};
 use crate::state::data_dir::{DataDir, DataDirError};
 
 /// Room for the list, and for a row of at most 32 bytes per certificate that was ever revoked.

@@ -1,25 +1,27 @@
-//! The membership snapshots for the hub and its transport, derived from the stored state.
+//! The membership snapshots for the hub and its transport, derived from the stored state, with the history that the
+//! rosters ask this hub to give or allow it to receive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use cresset_crypto::EncryptionKeyPair;
 use cresset_crypto::group::{GroupError, open_group_document};
+use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_federation::{Partner, Partners};
 use cresset_network::transport;
 use cresset_policy::sharing::group_alias;
-use cresset_protocol::ids::{ConsortiumId, GroupId, HubId, KeyPeriod, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, GroupId, HubId, KeyPeriod, LeafIndex, LogId, RosterVersion, UnixSeconds};
 use cresset_protocol::membership::associate::Associate;
-use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::chain::{ChainError, RosterChain};
 use cresset_protocol::membership::group::{SealedDocument, StanzaRecipient};
 use cresset_protocol::membership::roster::{GroupDocument, GroupEntry, HubEntry, HubStatus};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
+use cresset_protocol::membership::summary::RosterSummary;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody, Suspensions};
 use cresset_protocol::sync::directory::LogDirectory;
 use rustls::pki_types::CertificateDer;
 
-use super::history::{self, HistoryRequest};
+use crate::state::data_dir::{DataDir, DataDirError};
 use crate::state::orders::{HubQuarantine, OperatorDecision, OperatorRestrictions, QuarantineTransition};
 use crate::text::{escape_untrusted, format_utc_time};
 
@@ -181,7 +183,7 @@ pub(super) fn build_snapshot(
         directory: Arc::new(directory),
 
         // Which late joiners are entitled to older objects.
-        history: history::collect_history_grants(&state.chain, &groups),
+        history: collect_history_grants(&state.chain, &groups),
         groups,
         associates: state.chain.associates(),
         barred: state.blocked_hubs(now),
@@ -299,4 +301,74 @@ impl fmt::Display for HubBlockReason {
             Self::Blocked(order) => write!(f, "blocked here by {order}"),
         }
     }
+}
+
+/// A grant of history that is in force.
+#[derive(Clone, Debug)]
+pub(crate) struct HistoryRequest {
+    /// The sharing group, or `None` for what went to the whole consortium.
+    pub(crate) group: Option<GroupId>,
+    /// The roster version that made the grant.
+    pub(crate) version: RosterVersion,
+    pub(crate) since: UnixSeconds,
+    /// The hubs that were admitted, or all members of the group.
+    pub(crate) hubs: BTreeSet<HubId>,
+}
+
+/// The grants in force. Those for founding members and new groups are left out, because nothing precedes them.
+fn collect_history_grants(chain: &RosterChain, groups: &BTreeMap<GroupId, GroupDocument>) -> Vec<HistoryRequest> {
+    let mut requests = collect_member_history_grants(chain);
+
+    // The latest grant for each sharing group.
+    let current = chain.effective();
+    let mut by_group = BTreeMap::new();
+    for summary in list_versions_after_first_members(chain) {
+        let version = summary.version;
+        for group in summary.history_groups.iter().filter_map(|id| groups.get(id)) {
+            let hubs = current.hubs().iter().filter(|hub| group.has_member(hub)).map(|hub| hub.id).collect();
+            by_group
+                .insert(group.id, HistoryRequest { group: Some(group.id), version, since: group.history_from, hubs });
+        }
+    }
+
+    requests.extend(by_group.into_values());
+    requests
+}
+
+/// Checks the latest grant of each group's history against its signed roster. The stored summaries are not signed, and only a quorum
+/// may grant history.
+pub(super) fn verify_group_grants(chain: &RosterChain, data_dir: &DataDir) -> Result<(), DataDirError> {
+    let mut latest = BTreeMap::new();
+    for summary in list_versions_after_first_members(chain) {
+        latest.extend(summary.history_groups.iter().map(|group| (*group, (summary.version, summary.digest))));
+    }
+
+    for (group, (version, digest)) in latest {
+        let roster = chain.load_roster(&digest, data_dir, &Verifier)?;
+        if !roster.is_some_and(|roster| roster.extensions().history_groups.contains(&group)) {
+            return Err(ChainError::Archive(version).into());
+        }
+    }
+    Ok(())
+}
+
+/// The grants for new members. Hubs that joined in the same version, with history from the same date, share one.
+fn collect_member_history_grants(chain: &RosterChain) -> Vec<HistoryRequest> {
+    let current = chain.effective();
+
+    let mut admitted = BTreeMap::<_, BTreeSet<HubId>>::new();
+    for summary in list_versions_after_first_members(chain) {
+        for grant in &current.extensions().history {
+            if summary.key_changes.iter().any(|keys| keys.is_new_member && keys.hub == grant.hub) {
+                admitted.entry((summary.version, grant.from)).or_default().insert(grant.hub);
+            }
+        }
+    }
+
+    admitted.into_iter().map(|((version, since), hubs)| HistoryRequest { group: None, version, since, hubs }).collect()
+}
+
+/// Each version that was in force and whose predecessor listed any hubs.
+fn list_versions_after_first_members(chain: &RosterChain) -> impl Iterator<Item = Arc<RosterSummary>> {
+    chain.list_summaries().into_iter().filter(|summary| summary.was_in_force && summary.follows_members)
 }

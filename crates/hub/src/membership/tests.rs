@@ -338,7 +338,7 @@ fn whoever_asks_for_rosters_gets_the_next_message_and_not_the_whole_chain() {
     let later: Vec<_> = later.take(ROSTERS_PER_MESSAGE_MAX).map(|body| scene.sign_roster(&body)).collect();
     membership.verify_and_apply_rosters(&later, NOW).unwrap();
     let page_after =
-        |version| portions::take_message(&mut membership.read_rosters_after(RosterVersion(version)).peekable());
+        |version| long_file::take_message(&mut membership.read_rosters_after(RosterVersion(version)).peekable());
     assert!(page_after(1).unwrap() == later);
     let all = list_rosters_after(&membership, 0);
     let page = page_after(0).unwrap();

@@ -3,27 +3,28 @@
 //! What a hub is owed follows from the release records. The queue is only an index of them, built from the change feed, so it
 //! returns with those records after a restore, and also covers what earlier software releases published.
 
-mod queue;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_provenance::{Store, StoreError};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::{Cursor, Follower};
+use crate::catalog::{Change, Cursor, Follower};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::lifecycle::{LifecycleService, rebuild};
 use crate::membership::MembershipSnapshot;
 use crate::publish::revise::resend;
+use crate::publish::supersede::notices::HubsBehind;
 use crate::publish::{PublishError, Publisher};
-use crate::tables::Table;
-use queue::OwedUpdate;
+use crate::tables::{self, Table};
 
 /// Objects per step. Their leaves take a small part of the log writer's queue, so that live publishes still fit.
 const STEP_OBJECTS: usize = 128;
@@ -32,6 +33,11 @@ const UNSEEN_CHANGES_MAX: usize = 256;
 /// Lets a burst of changes gather into one page.
 const GATHER_PAUSE: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Counting stops at this many objects for each hub.
+const COUNTED_MAX: usize = 10_000;
+/// How many of them are named.
+const NAMED_MAX: usize = 5;
 
 /// Sends hubs the updates that they missed, and reports what is left. Its methods block.
 pub struct MissedUpdateService {
@@ -57,13 +63,13 @@ impl MissedUpdateService {
         // yet, to correct its queue below.
         let position = self.follower.load_position()?.unwrap_or(Cursor::START);
         let page = publisher.catalog().changes_after(position, UNSEEN_CHANGES_MAX).next_page()?;
-        let unseen = queue::find_owed_updates(publisher, &page.items)?;
+        let unseen = find_owed_updates(publisher, &page.items)?;
 
         let snapshot = publisher.membership().snapshot();
         let mut report = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
             // The hub's queue, corrected by the updates that it has not seen.
-            let mut objects = queue::load_page(publisher.store(), Table::MissedUpdates, &hub.id, COUNTED_MAX)?;
+            let mut objects = load_queue_page(publisher.store(), Table::MissedUpdates, &hub.id, COUNTED_MAX)?;
             for update in &unseen {
                 if update.hubs.contains(&hub.id) {
                     objects.insert(update.uuid);
@@ -74,7 +80,7 @@ impl MissedUpdateService {
 
             let mut state = self.determine_sending_state(&hub.id);
             if objects.is_empty() {
-                objects = queue::load_page(publisher.store(), Table::MissedUpdatesUnsent, &hub.id, COUNTED_MAX)?;
+                objects = load_queue_page(publisher.store(), Table::MissedUpdatesUnsent, &hub.id, COUNTED_MAX)?;
                 state = MissedUpdatesState::Unsent;
             }
             if objects.is_empty() {
@@ -125,7 +131,7 @@ impl MissedUpdateService {
     }
 
     /// Does one step of the background work, and returns whether more is due. After an error the step must be repeated.
-    pub fn queue_and_send_next_page(&self) -> Result<bool, ServiceError> {
+    fn queue_and_send_next_page(&self) -> Result<bool, ServiceError> {
         let _turn = self.turn.lock();
         let publisher = &self.publisher;
 
@@ -136,7 +142,7 @@ impl MissedUpdateService {
 
         let mut has_more = self
             .follower
-            .process_next_page(|changes| self.update_hub_queues(&queue::find_owed_updates(publisher, changes)?))?;
+            .process_next_page(|changes| self.update_hub_queues(&find_owed_updates(publisher, changes)?))?;
         if publisher.log().check_may_log_release().is_err() {
             return Ok(has_more);
         }
@@ -150,7 +156,7 @@ impl MissedUpdateService {
 
     fn update_hub_queues(&self, updates: &[OwedUpdate]) -> Result<(), ServiceError> {
         for hub in self.publisher.membership().snapshot().roster.hubs() {
-            queue::sync_hub_update_queue(self.publisher.store(), &hub.id, updates)?;
+            sync_hub_update_queue(self.publisher.store(), &hub.id, updates)?;
         }
         Ok(())
     }
@@ -158,7 +164,7 @@ impl MissedUpdateService {
     /// Works off the start of a hub's queue, and returns whether there was anything.
     fn send_next_missed_updates(&self, hub: &HubId, snapshot: &Arc<MembershipSnapshot>) -> Result<bool, ServiceError> {
         let publisher = &self.publisher;
-        let objects = queue::load_page(publisher.store(), Table::MissedUpdates, hub, STEP_OBJECTS)?;
+        let objects = load_queue_page(publisher.store(), Table::MissedUpdates, hub, STEP_OBJECTS)?;
         if objects.is_empty() {
             return Ok(false);
         }
@@ -170,7 +176,7 @@ impl MissedUpdateService {
         resend::send_notices_or_schedule_supersession(publisher, &objects)?;
 
         self.catch_up_and_check_ready(snapshot)?;
-        queue::finish(publisher, hub, &objects)?;
+        remove_from_queue(publisher, hub, &objects)?;
         Ok(true)
     }
 
@@ -185,11 +191,6 @@ impl MissedUpdateService {
         Ok(())
     }
 }
-
-/// Counting stops at this many objects for each hub.
-const COUNTED_MAX: usize = 10_000;
-/// How many of them are named.
-const NAMED_MAX: usize = 5;
 
 /// The objects of which one hub has missed an update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -238,4 +239,72 @@ impl fmt::Display for MissedUpdates {
         }
         Ok(())
     }
+}
+
+/// The hubs that are owed an update of one object.
+struct OwedUpdate {
+    uuid: ObjectUuid,
+    hubs: BTreeSet<HubId>,
+}
+
+/// What is owed of each local object that these changes concern.
+fn find_owed_updates(publisher: &Publisher, changes: &[Change]) -> Result<Vec<OwedUpdate>, PublishError> {
+    let own = changes.iter().filter(|change| change.record.origin == publisher.me());
+    let objects: BTreeSet<ObjectUuid> = own.map(|change| change.record.object.uuid).collect();
+    let _prefetch = publisher.store().prefetch_records(objects.iter().copied());
+
+    let mut updates = Vec::new();
+    for uuid in objects {
+        let hubs = match HubsBehind::find(publisher, &uuid)? {
+            Some(behind) => behind.find_hubs_to_update(publisher)?,
+            None => BTreeSet::new(),
+        };
+        updates.push(OwedUpdate { uuid, hubs });
+    }
+    Ok(updates)
+}
+
+/// Brings the rows of one hub in line with `updates`.
+fn sync_hub_update_queue(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> Result<(), StoreError> {
+    let mut changes = Vec::new();
+    for table in [Table::MissedUpdates, Table::MissedUpdatesUnsent] {
+        // Most hubs have no rows, which spares a bulk import one look-up for each object.
+        let has_rows = !updates.is_empty() && !load_queue_page(store, table, hub, 1)?.is_empty();
+
+        for update in updates {
+            if table == Table::MissedUpdates && update.hubs.contains(hub) {
+                changes.push(table.empty_row(row_name(hub, &update.uuid)));
+            } else if has_rows && table.open(store).contains(row_name(hub, &update.uuid))? {
+                changes.push(table.removal(row_name(hub, &update.uuid)));
+            }
+        }
+    }
+
+    if !changes.is_empty() {
+        tables::commit(store, changes)?;
+    }
+    Ok(())
+}
+
+/// Takes objects out of a hub's queue, and notes those that it still lacks.
+fn remove_from_queue(publisher: &Publisher, hub: &HubId, objects: &BTreeSet<ObjectUuid>) -> Result<(), PublishError> {
+    let engine = publisher.policy().current_engine();
+    let mut changes = Vec::new();
+    for uuid in objects {
+        changes.push(Table::MissedUpdates.removal(row_name(hub, uuid)));
+        if HubsBehind::find(publisher, uuid)?.is_some_and(|behind| behind.find_skipped_hubs(&engine).contains(hub)) {
+            changes.push(Table::MissedUpdatesUnsent.empty_row(row_name(hub, uuid)));
+        }
+    }
+    Ok(tables::commit(publisher.store(), changes)?)
+}
+
+/// The first `limit` objects of a hub's rows.
+fn load_queue_page(store: &Store, table: Table, hub: &HubId, limit: usize) -> Result<BTreeSet<ObjectUuid>, StoreError> {
+    let rows = table.open(store).read_range(format!("{hub}/"), "", limit)?;
+    Ok(rows.iter().filter_map(|(name, _)| ObjectUuid::parse_hyphenated(name).ok()).collect())
+}
+
+fn row_name(hub: &HubId, uuid: &ObjectUuid) -> String {
+    format!("{hub}/{}", uuid.hyphenated())
 }

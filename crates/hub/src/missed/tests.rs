@@ -11,7 +11,7 @@ use crate::log::two_person::OperatorApproval;
 use crate::policy::national::{self, NationalPolicyProposal};
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishedObject;
-use crate::publish::supersede::outdated_hubs::HubsBehind;
+use crate::publish::supersede::notices::HubsBehind;
 use crate::startup::HubServices;
 use crate::startup::fixture::TestHub;
 use crate::state::orders::{OperatorDecision, OperatorRestrictions};

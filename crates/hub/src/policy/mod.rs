@@ -5,13 +5,11 @@
 //!
 //! Each decision uses one engine from start to finish, so that its decision table names exactly the policy that was applied.
 
-mod change;
-mod distribution;
+mod bundles;
 pub mod history;
 #[cfg(test)]
 mod hub_tests;
 pub mod national;
-mod selection;
 #[cfg(test)]
 mod tests;
 
@@ -31,11 +29,11 @@ use crate::log::LocalLog;
 use crate::log::two_person::TwoPersonRule;
 use crate::membership::{Membership, MembershipSnapshot};
 
-pub(crate) use self::change::reapply_policy_after_recovery;
-pub use self::change::{apply_required_policy, build_policy_share, dequeue_outdated_publishes, keep_policy_current};
-pub use distribution::{ImportError, import_bundle, is_bundle_stored, serve_bundle};
+pub(crate) use self::national::reapply_policy_after_recovery;
+pub use self::national::{apply_required_policy, build_policy_share, dequeue_outdated_publishes, keep_policy_current};
+pub(crate) use bundles::restore_national_bundles;
+pub use bundles::{ImportError, import_bundle, is_bundle_stored, serve_bundle};
 pub use history::load_stored_bundle;
-pub(crate) use selection::restore_national_bundles;
 
 /// The policy in force.
 pub struct PolicyService {

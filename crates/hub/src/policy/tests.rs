@@ -34,15 +34,15 @@ fn only_the_bundle_that_the_roster_names_is_taken_from_a_peer() {
     let mut altered = bytes.clone();
     *altered.last_mut().unwrap() ^= 1;
     for other in [altered, national(1).to_bytes(), vec![], vec![0xff; 9]] {
-        assert!(!distribution::store_bundle_if_digest_matches(&store, &digest, &other).unwrap());
+        assert!(!bundles::store_bundle_if_digest_matches(&store, &digest, &other).unwrap());
     }
     let ours = national(1);
     assert!(
-        !distribution::store_bundle_if_digest_matches(&store, &ours.digest(), &ours.to_bytes()).unwrap(),
+        !bundles::store_bundle_if_digest_matches(&store, &ours.digest(), &ours.to_bytes()).unwrap(),
         "nobody else makes our laws"
     );
     assert_eq!(load_stored_bundle(&store, &digest).unwrap(), None);
-    assert!(distribution::store_bundle_if_digest_matches(&store, &digest, &bytes).unwrap());
+    assert!(bundles::store_bundle_if_digest_matches(&store, &digest, &bytes).unwrap());
     assert_eq!(load_stored_bundle(&store, &digest).unwrap(), Some(agreed));
 }
 
@@ -91,7 +91,7 @@ fn a_new_generation_goes_on_with_the_national_policy_and_never_silently_without(
         let manifest = Canonical::new(LogManifest { origin, prologue: Some(before), ..manifest.value().clone() });
         let id = LogManifest::log_id(&manifest);
         store.logs.register_log(&id, manifest.value().origin.as_str(), manifest.bytes()).unwrap();
-        selection::load_last_policy_change(&store, &id)
+        bundles::load_last_policy_change(&store, &id)
     };
     let expected = national(1).digest();
     assert_eq!(next(log, 1).unwrap().unwrap().top_layer_bundle_digest(), Some(&expected));

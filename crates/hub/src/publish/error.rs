@@ -1,4 +1,4 @@
-//! Publish errors.
+//! Publish errors, and the limits on holds and direct deliveries that they name.
 
 use cresset_crypto::RandomnessError;
 use cresset_crypto::envelope::EncryptError;
@@ -18,7 +18,6 @@ use cresset_protocol::object::view::ViewError;
 use cresset_provenance::StoreError;
 use thiserror::Error;
 
-use super::limits::DELIVERY_BYTES_MAX;
 use crate::error::{ErrorKind, ServiceError};
 use crate::inputs::INPUTS_MAX;
 use crate::log::audiences::AudienceError;
@@ -26,6 +25,10 @@ use crate::log::halt::ReleaseHaltReason;
 use crate::policy::PolicyError;
 use crate::review::{WAITING_MAX, WAITING_PER_SOURCE_MAX};
 use crate::suppression::SuppressionCause;
+
+pub(crate) const HOLD_SECONDS_MAX: u64 = 7 * 86_400;
+
+pub(super) const DELIVERY_BYTES_MAX: u64 = 16 << 20;
 
 /// Why nothing was published.
 #[derive(Debug, Error)]

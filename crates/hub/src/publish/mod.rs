@@ -12,7 +12,6 @@ pub(crate) mod derived;
 pub(crate) mod erasure;
 mod error;
 pub mod intake;
-mod limits;
 mod locks;
 pub(crate) mod plan;
 pub mod queued;
@@ -53,28 +52,25 @@ use crate::catalog::lineage::LineageSource;
 use crate::catalog::superseded::{SupersededScope, SupersededViews};
 use crate::config::RetentionPeriod;
 use crate::log::LocalLog;
-use crate::membership::first_contact::FirstContactCheck;
-use crate::membership::{Membership, MembershipSnapshot};
+use crate::membership::{FirstContactCheck, Membership, MembershipSnapshot};
 use crate::order::{PublishParameters, Terms};
 use crate::policy::PolicyService;
-use crate::review::quality::QualityChecks;
-use crate::review::quality::report::QualityFindings;
+use crate::review::quality::{QualityChecks, QualityFindings};
 use crate::review::{Cause, ReviewQueue};
 use crate::suppression::{SuppressionMatch, SuppressionService};
 
-pub use self::intake::parsing::{parse_and_mark_single_object, parse_single_object_with_warnings};
+pub use self::intake::normalise::{parse_and_mark_single_object, parse_single_object_with_warnings};
 pub use self::plan::imported;
 pub use self::plan::planner::{list_possible_recipients, parse_and_plan, plan_already_marked_object};
 pub use self::plan::saved_plan::{self, ApprovedPlan, replan_and_require_unchanged};
 pub use self::request::PublishDocument;
 pub use self::revise::policy_change::PolicyEffects;
 pub use api::contributions::NewContribution;
-pub use api::drafts::DraftBase;
-pub use api::gateways::KnownVersion;
+pub use api::gateways::{DraftBase, KnownVersion};
 pub use api::owners::OwnershipClaim;
 pub use api::{feed, file, submit};
+pub(crate) use commit::execute::check_quality;
 pub use commit::execute::execute_plans;
-pub(crate) use commit::prepare::check_quality;
 pub use derived::may_quote;
 pub use error::{InputError, InputErrorKind, PublishError};
 pub use locks::{ObjectLockGuard, ObjectLocks};
@@ -198,9 +194,6 @@ pub type AssetSource = Box<dyn Fn(&Arc<AssetIndex>) -> Arc<AssetIndex> + Send + 
 
 /// The services and settings that a [`Publisher`] is made of.
 pub(crate) struct PublisherParts {
-    pub(crate) me: HubId,
-    pub(crate) store: Arc<Store>,
-    pub(crate) membership: Arc<Membership>,
     pub(crate) log: Arc<LocalLog>,
     pub(crate) policy: Arc<PolicyService>,
     pub(crate) catalog: Arc<Catalog>,
@@ -221,9 +214,9 @@ impl Publisher {
     /// Creates a publisher with no work in progress.
     pub(crate) fn new(parts: PublisherParts) -> Self {
         Self {
-            me: parts.me,
-            store: parts.store,
-            membership: parts.membership,
+            me: parts.log.me,
+            store: parts.log.store.clone(),
+            membership: parts.log.membership.clone(),
             log: parts.log,
             policy: parts.policy,
             catalog: parts.catalog,
@@ -343,13 +336,13 @@ pub struct PlannedPublish {
     pub(crate) obstacle: Option<ReleaseObstacle>,
     /// Set if the object must be rejected because it contains erased or withdrawn content.
     pub(crate) suppressed: Option<SuppressionMatch>,
-    pub(crate) derivation: Derivation,
+    derivation: Derivation,
     /// Why none of it leaves now.
     pub causes: Vec<Cause>,
     /// Whether it is an edition of a feed.
     pub(crate) is_edition: bool,
     /// The sectors that its inputs are about.
-    pub(crate) input_sectors: Sectors,
+    input_sectors: Sectors,
     /// For a release of history: its record, and the key under which the catalog finds it.
     pub(crate) history: Option<Box<(HistoryRecord, PublishKey)>>,
     /// Whether to store it locally even if nothing is released and no earlier version is stored.
@@ -361,13 +354,13 @@ pub struct PlannedPublish {
     /// Hubs that hold an earlier version and get nothing of this one. Known once it is rehearsed or executed.
     pub earlier_holders: Vec<EarlierVersionHolders>,
     /// A restore has lost the record of who got an earlier release. Known together with `earlier_holders`.
-    pub(crate) has_unknown_holders: bool,
+    has_unknown_holders: bool,
     /// The earlier views that end whether or not this version arrives. Known once it is rehearsed or executed.
-    pub(crate) superseded: Option<Box<SupersededViews>>,
+    superseded: Option<Box<SupersededViews>>,
     /// Set if it has a direct view whose openings could not be journaled.
-    pub(crate) has_unjournaled_openings: bool,
+    has_unjournaled_openings: bool,
     /// Whether executing it stores the version or sends a notice, although no hub gets it. Known once it is rehearsed.
-    pub(crate) is_kept_here: bool,
+    is_kept_here: bool,
 }
 
 impl PlannedPublish {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use super::queued::QueuedRecipient;
-use crate::review::quality::report::QualityFindings;
+use crate::review::quality::QualityFindings;
 
 /// The response to a publish or a dry run.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -8,9 +8,8 @@ mod tests;
 use std::sync::Arc;
 
 use cresset_federation::BRIDGE_ROLE;
-use cresset_policy::decision::Rule;
 use cresset_policy::sharing::{Destination, OPERATORS, Share};
-use cresset_policy::{Addressing, Ceiling, Engine, MarkingClass, ReleaseAudit};
+use cresset_policy::{Addressing, Ceiling, Engine, MarkingClass, ReleaseAudit, Rule};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::cti::{CtiObject, ObjectKind};

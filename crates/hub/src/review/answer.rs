@@ -13,8 +13,7 @@ use cresset_protocol::object::cti::{CtiObject, PathStep, Unit};
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use thiserror::Error;
 
-use super::feed_answers::EditionAnswers;
-use super::remembered::{RememberedAnswer, RememberedAnswers};
+use super::remembered::{EditionAnswers, RememberedAnswer, RememberedAnswers};
 use super::{ReviewQueue, Waiting};
 use crate::catalog::VERSION_STEP;
 use crate::catalog::ownership::load_accepted_versions;

@@ -1,7 +1,6 @@
 //! The review queue: held objects from other hubs, and the waiting room of this hub's own objects.
 
 mod answer;
-mod feed_answers;
 pub mod not_accepted;
 pub mod quality;
 mod remembered;

@@ -3,32 +3,35 @@
 //! Only an event's owner knows who received which attribute. So a hub reports sightings to the owner alone, who forwards them
 //! without naming the reporter. Sightings travel as an ordinary object, and release policy decides on each under its attribute's
 //! marking. Sightings of TLP:AMBER+STRICT and TLP:RED attributes are never sent.
+//!
+//! A deleted sighting is taken back: its batch is withdrawn, and the rest of that is sent again. A hub deletes what
+//! came with a withdrawn batch. If it has passed that on as the event's owner, it recalls it in turn.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_interop::ParsedObject;
-use cresset_interop::sightings::{BATCH_MAX, MarkedSighting, SIGHTINGS_MEDIA_TYPE, batch};
+use cresset_interop::sightings::{self, BATCH_MAX, MarkedSighting, SIGHTINGS_MEDIA_TYPE, batch};
 use cresset_policy::{Addressing, ReleaseAudit};
 use cresset_protocol::ids::{HubId, ObjectUuid, RosterDigest, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{Marking, Tlp};
+use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
 use parking_lot::Mutex;
 
-use super::recall;
 use super::{ReportedSighting, SightingReporter, SightingService, find};
-use crate::catalog::SearchTerm;
+use crate::catalog::{Change, Follower, Query, SearchTerm};
 use crate::error::{ErrorKind, ServiceError};
 use crate::jobs::{Job, Next};
 use crate::log::is_append_accepted;
 use crate::membership::MembershipSnapshot;
 use crate::order::PublishParameters;
-use crate::publish::versions::followers::find_followers;
-use crate::publish::versions::history::PublishedVersion;
+use crate::publish::versions::history::{PublishedVersion, find_followers};
 use crate::publish::{self, ExecutionOutcome};
+use crate::withdrawal::{Class, LocalWithdrawalRequest};
 
 const PERIOD: Duration = Duration::from_secs(10);
 const DUE_MAX: usize = 10_000;
@@ -86,8 +89,8 @@ pub(super) fn forward_due_sightings(
     service: &SightingService,
     recent_audiences: &mut RecentAudiences,
 ) -> Result<(), ServiceError> {
-    recall::remove_sightings_of_withdrawn_batches(service)?;
-    recall::withdraw_batches_of_deleted_sightings(service, &service.store.sightings.sightings_due(DUE_MAX)?)?;
+    remove_sightings_of_withdrawn_batches(service)?;
+    withdraw_batches_of_deleted_sightings(service, &service.store.sightings.sightings_due(DUE_MAX)?)?;
 
     let due = service.store.sightings.sightings_due(DUE_MAX)?;
     if due.is_empty() {
@@ -203,7 +206,7 @@ fn publish_and_mark_forwarded(
 
     // One that was deleted meanwhile has left all the same.
     service.store.sightings.settle_sightings(&names)?;
-    Ok(service.store.sightings.mark_sightings_due(&recall::select_deleted(service, &names)?)?)
+    Ok(service.store.sightings.mark_sightings_due(&select_deleted(service, &names)?)?)
 }
 
 /// Which hubs may hear more about each unit of one release.
@@ -331,4 +334,90 @@ fn build_attribute_routes(
         routes.extend(unit.uuid.map(|uuid| (uuid, (unit.marking.merge(&container.marking), hubs(planned)))));
     }
     Ok(routes)
+}
+
+/// Withdraws this hub's batches that have a deleted one of the `due` sightings, and makes their other sightings due again.
+fn withdraw_batches_of_deleted_sightings(service: &SightingService, due: &[SightingName]) -> Result<(), ServiceError> {
+    // A batch that waits for its signature is not in the catalog yet.
+    if !service.log.writer.status().gate_open || service.log.writer.signing_fault().is_some() {
+        return Ok(());
+    }
+
+    let deleted = select_deleted(service, due)?;
+    for name in &deleted {
+        for batch in find_live_batches(service, service.me, name)? {
+            let mut rest = list_sightings(service, &batch)?;
+            rest.retain(|other| other != name);
+            service.store.sightings.mark_sightings_due(&rest)?;
+
+            // This class leaves holders a hidden copy, from which they learn what to delete.
+            let request =
+                LocalWithdrawalRequest::new(batch.object.uuid, Class::Error, "a sighting was deleted", "its reporter");
+            service.withdrawals.withdraw(&request)?;
+        }
+    }
+    Ok(service.store.sightings.settle_sightings(&deleted)?)
+}
+
+/// Deletes the sightings that another hub has sent in a batch which it has since withdrawn.
+pub(super) fn remove_sightings_of_withdrawn_batches(service: &SightingService) -> Result<(), ServiceError> {
+    let handle = |changes: &[Change]| {
+        for Change { record, .. } in changes {
+            if record.format == SIGHTINGS_MEDIA_TYPE && record.origin != service.me {
+                remove_sightings_of_batch(service, record)?;
+            }
+        }
+        Ok(())
+    };
+
+    let follower = Follower::new(service.catalog.clone(), "sightings").only_removals();
+    while follower.process_next_page(handle)? {}
+    Ok(())
+}
+
+fn remove_sightings_of_batch(service: &SightingService, batch: &ObjectRecord) -> Result<(), StoreError> {
+    for name in list_sightings(service, batch)? {
+        let reporter = find(&service.store, &name)?.map(|reported| reported.reporter);
+        let is_from_sender = matches!(reporter, Some(SightingReporter::Hub { hub, .. }) if hub == batch.origin);
+
+        // The rest of the batch may have come again already.
+        if is_from_sender && find_live_batches(service, batch.origin, &name)?.is_empty() {
+            service.store.sightings.remove_sighting(&name)?;
+        }
+    }
+    Ok(())
+}
+
+fn select_deleted(service: &SightingService, names: &[SightingName]) -> Result<Vec<SightingName>, StoreError> {
+    let mut deleted = Vec::new();
+    for name in names {
+        if service.store.sightings.sighting(name)?.is_none() {
+            deleted.push(*name);
+        }
+    }
+    Ok(deleted)
+}
+
+/// The batches of `origin` that have a sighting and are not withdrawn.
+fn find_live_batches(
+    service: &SightingService,
+    origin: HubId,
+    name: &SightingName,
+) -> Result<Vec<ObjectRecord>, StoreError> {
+    let query = Query { terms: vec![vec![SearchTerm::Element(name.uuid)]], origins: vec![origin], ..Query::default() };
+    let mut batches = Vec::new();
+    for record in service.catalog.scan(&query) {
+        let record = record?;
+        if list_sightings(service, &record)?.contains(name) {
+            batches.push(record);
+        }
+    }
+    Ok(batches)
+}
+
+/// Empty for another format, and for a batch that is destroyed.
+fn list_sightings(service: &SightingService, batch: &ObjectRecord) -> Result<Vec<SightingName>, StoreError> {
+    let view = service.catalog.open_if_readable(&batch.object)?;
+    let all = view.and_then(|view| sightings::read(&view).ok()).unwrap_or_default();
+    Ok(all.iter().map(|marked| SightingName { event: marked.sighting.event, uuid: marked.sighting.uuid }).collect())
 }

@@ -13,11 +13,12 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
 
-use super::false_positive_store::{FalsePositive, FalsePositiveIndex};
-use super::summary::{AttributeSightings, LatestSightingTimes, to_u32_seconds};
-use super::{ReportedSighting, SightingAuthority, SightingReporter, SightingService, find, load_for_event};
-use crate::access::{Principal, Reader};
-use crate::catalog::SearchTerm;
+use super::reported::{FalsePositive, FalsePositiveIndex};
+use super::{
+    AttributeSightings, LatestSightingTimes, ReportedSighting, SightingAuthority, SightingReporter, SightingService,
+    find, load_for_event, to_u32_seconds,
+};
+use crate::access::{Principal, Reader, SearchTerm};
 use crate::suppression::SuppressionKey;
 
 /// The reported values at one time.

@@ -4,14 +4,11 @@
 //! `reported` is the stored form, `exchange` forwards them, and `recall` takes them back. Gateways ask policy who sees which.
 
 mod exchange;
-mod false_positive_store;
 mod false_positives;
-mod recall;
 mod reported;
 mod summary;
 #[cfg(test)]
 mod tests;
-mod visible;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,8 +19,9 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::sightings::SightingName;
 use cresset_provenance::{Store, StoreError};
+use parking_lot::Mutex;
 
-use self::false_positive_store::FalsePositiveStore;
+use self::reported::FalsePositiveStore;
 use crate::catalog::Catalog;
 use crate::log::LocalLog;
 use crate::membership::Membership;
@@ -35,8 +33,7 @@ pub use false_positives::FalsePositives;
 pub(crate) use false_positives::canonical_values;
 pub use reported::{ReportedSighting, SightingAuthority, SightingReporter};
 pub(crate) use summary::to_u32_seconds;
-pub use summary::{AttributeSightings, LatestSightingTimes};
-pub use visible::{REPEAT_WINDOW_S, VisibleSighting};
+pub use summary::{AttributeSightings, LatestSightingTimes, REPEAT_WINDOW_S, VisibleSighting};
 
 /// The objects that have a false-positive or expiry sighting by an account, and the position in the store's sighting changes up to which
 /// that is known.
@@ -57,10 +54,10 @@ pub struct SightingService {
     /// Publishes objects of this hub.
     pub publisher: Arc<Publisher>,
     withdrawals: Arc<Withdrawals>,
-    disputed: parking_lot::Mutex<DisputedObjectCache>,
+    disputed: Mutex<DisputedObjectCache>,
     reported_values: FalsePositiveStore,
     /// Serialises [`Self::store_unless_repeated`], because a double click sends two requests at once.
-    repeat_check: parking_lot::Mutex<()>,
+    repeat_check: Mutex<()>,
 }
 
 impl SightingService {
@@ -77,9 +74,9 @@ impl SightingService {
             catalog: publisher.catalog().clone(),
             publisher,
             withdrawals,
-            disputed: parking_lot::Mutex::default(),
+            disputed: Mutex::default(),
             reported_values,
-            repeat_check: parking_lot::Mutex::default(),
+            repeat_check: Mutex::default(),
         }
     }
 

@@ -136,7 +136,7 @@ async fn a_deleted_sighting_is_recalled_and_the_rest_of_its_batch_stays() {
     let peer = alone.start_peer("EE", Formats::default()).await;
     let known_to_peer = || {
         replicate(&alone.services, &peer);
-        cresset_tasks::block_in_place(|| recall::remove_sightings_of_withdrawn_batches(&peer.sightings)).unwrap();
+        cresset_tasks::block_in_place(|| exchange::remove_sightings_of_withdrawn_batches(&peer.sightings)).unwrap();
         BTreeSet::from_iter(load_for_event(&peer.log.store, &EVENT).unwrap().iter().map(ReportedSighting::name))
     };
 

@@ -1,20 +1,16 @@
-//! Builds the services of a hub from its configuration, and starts and stops their background tasks.
+//! Starts a hub from its configuration: opens its store, builds its services, and runs their background jobs, which are
+//! restarted after a panic.
 
-mod background;
 #[cfg(any(test, feature = "test-util"))]
 #[allow(clippy::unwrap_used, reason = "test code")]
 pub mod breach_fixture;
-mod credentials;
 mod error;
 #[cfg(any(test, feature = "test-util"))]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "test code")]
 pub mod fixture;
 #[cfg(test)]
 mod format_tests;
-mod lost_leaves;
 mod replay;
-mod services;
-mod store;
 #[cfg(test)]
 mod wire_version_tests;
 mod wiring;
@@ -25,39 +21,57 @@ use std::time::Duration;
 
 use cresset_crypto::self_test;
 use cresset_network::{NetworkEvent, NetworkHandle};
+use cresset_policy::PolicyBundle;
+use cresset_protocol::codec::Canonical;
+use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::log::manifest::LogManifest;
+use cresset_provenance::store::StoreIdentity;
+use cresset_provenance::{Store, StoreError, StoreOptions};
+use cresset_tasks::block_in_place;
 use cresset_token::KeyStore;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::catalog::unreadable;
+use crate::activity::ActivityLog;
+use crate::catalog::{Catalog, unreadable};
 use crate::config::HubConfig;
-use crate::jobs::Job;
-use crate::lifecycle::renewal::recovery_key;
-use crate::lifecycle::{current_log, pull, succession};
+use crate::error::ServiceError;
+use crate::history::HistoryService;
+use crate::jobs::{Job, JobFailures, Next};
+use crate::lifecycle::renewal::{self, recovery_key};
+use crate::lifecycle::{current_log, leaving, own_envelopes, pull, rebuild, repair, succession};
+use crate::log::{LocalLog, audiences};
 use crate::migrate::Migrator;
+use crate::missed::MissedUpdateService;
+use crate::publish::waiting;
+use crate::retention::RetentionService;
+use crate::sites::SiteDeclarationService;
 use crate::state::backend::StorageBackend;
 use crate::state::clock::system_clock;
-use crate::state::data_dir::{DataDir, ensure_wrapping_key};
+use crate::state::data_dir::{DataDir, ensure_wrapping_key, wrapping_key_name};
+use crate::state::disk_reserve::DATABASE_FLOOR_BYTES;
 use crate::state::shared_keys::StandbyKeySync;
+use crate::subject::DataSubjectService;
 use crate::supervisor::Supervisor;
 use crate::sync::envelopes::FetchLanes;
 use crate::sync::heartbeat::HeartbeatWriter;
 use crate::sync::replicate::ReplicationTask;
 use crate::sync::serve::StoreServer;
-use crate::sync::{announce, withdrawals};
+use crate::sync::{contacts, deliver, gate, heads, patches, time_check, waiting_versions, withdrawals};
 use crate::tables::Table;
-use crate::{ingest, policy};
-use credentials::HubCredentials;
-use wiring::TaskChannels;
+use crate::{cleanup, ingest, policy, quarantine, sightings, withdrawal};
+use wiring::{HubCredentials, TaskChannels};
 
 pub use error::StartError;
-pub use services::{HubDependencies, HubServices};
+pub use wiring::{HubDependencies, HubServices};
 
 /// How long the start waits for the data key check; in a large store it continues in the background.
 const KEY_CHECK_WAIT: Duration = Duration::from_secs(2);
 /// How long a stopping node waits for its database to close.
 const CLOSE_DEADLINE: Duration = Duration::from_secs(10);
 const CLOSE_LOOK_PERIOD: Duration = Duration::from_millis(20);
+
+const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(60);
+const EXPIRED_PER_ROUND: usize = 4_096;
 
 impl HubServices {
     /// Opens the store and the network, builds the services, and starts every task. Returns once the hub may serve.
@@ -86,7 +100,7 @@ impl HubServices {
         let snapshot = credentials.membership.snapshot();
         succession::adopt_listed_generation(&credentials.data_dir, &snapshot.roster, &credentials.me)?;
         let manifest = credentials.data_dir.load_manifest()?;
-        let store = store::open_or_create(config, &dependencies.backend, &*keys, snapshot.consortium(), &manifest)?;
+        let store = open_or_create_store(config, &dependencies.backend, &*keys, snapshot.consortium(), &manifest)?;
 
         // Replay the journal, a separate record of withdrawals and operator actions that survives a restore.
         let accounts_folder = dependencies.backend.gateway_state_directory(config);
@@ -117,7 +131,7 @@ impl HubServices {
 
         // The services read the policy and the erasures from the log, so its gaps are filled first.
         let log_id = LogManifest::log_id(&manifest);
-        lost_leaves::fetch_missing_own_log_leaves(&store, &peers, &credentials.membership, &dependencies.clock, log_id)
+        replay::fetch_missing_own_log_leaves(&store, &peers, &credentials.membership, &dependencies.clock, log_id)
             .await?;
         let (services, channels) =
             wiring::build_services(config, dependencies, credentials, &manifest, store, peers.clone())?;
@@ -140,8 +154,8 @@ impl HubServices {
 
         // Start the background work.
         let key_check = services.spawn_essential_tasks(&mut tasks, config, channels, network.events)?;
-        background::spawn_loops(&mut tasks, &services, config, peers);
-        background::spawn_one_off_jobs(&mut tasks, &services, unapplied);
+        spawn_loops(&mut tasks, &services, config, peers);
+        spawn_one_off_jobs(&mut tasks, &services, unapplied);
 
         // Keep a copy of the software keys for a standby process that may have to take over.
         if let Some(shared_keys) = shared_keys {
@@ -195,7 +209,7 @@ impl HubServices {
         // Tell the peers whenever our own log has been signed.
         tasks.spawn_essential(
             "announcements",
-            announce::handle_writer_events(sync.clone(), writer_events, self.sign_us.clone()),
+            heads::handle_writer_events(sync.clone(), writer_events, self.sign_us.clone()),
         );
 
         // Write the periodic log entries that confirm the other logs and record our receipts.
@@ -222,7 +236,7 @@ impl HubServices {
         )?;
         let consortium = credentials.membership.snapshot().consortium();
         let manifest = credentials.data_dir.load_manifest()?;
-        let store = store::open_or_create(config, &dependencies.backend, &*dependencies.keys, consortium, &manifest)?;
+        let store = open_or_create_store(config, &dependencies.backend, &*dependencies.keys, consortium, &manifest)?;
 
         let (services, _) =
             wiring::build_services(config, dependencies, credentials, &manifest, store, NetworkHandle::stopped())?;
@@ -234,12 +248,11 @@ impl HubServices {
     pub async fn stop(mut self) {
         let store = Arc::downgrade(&self.log.store);
         self.tasks.shutdown().await;
-        if let Err(error) = cresset_tasks::block_in_place(|| self.log.activity.close(self.log.data_dir.fence_folder()))
-        {
+        if let Err(error) = block_in_place(|| self.log.activity.close(self.log.data_dir.fence_folder())) {
             tracing::error!(%error, "cannot write the last activity records; the next start records the gap");
         }
-        cresset_tasks::block_in_place(|| self.log.spooled_events.save());
-        cresset_tasks::block_in_place(|| self.log.confirmed_clock.save(&self.store));
+        block_in_place(|| self.log.spooled_events.save());
+        block_in_place(|| self.log.confirmed_clock.save(&self.store));
         drop(self);
 
         // Blocking work under way holds the store a little longer.
@@ -277,4 +290,176 @@ pub async fn discover_and_record_current_log(
     // Wait for the task to end, which frees its port.
     let _ = network.task.await;
     Ok(found?)
+}
+
+/// Opens the store on `backend` and attaches its data keys. Unless the store is a read-only replica, what is
+/// missing is created.
+///
+/// Data keys encrypt the stored content, and are themselves encrypted (wrapped) by a key on the HSM token `keys`.
+/// `manifest` identifies this hub and its log.
+fn open_or_create_store(
+    config: &HubConfig,
+    backend: &StorageBackend,
+    keys: &dyn KeyStore,
+    consortium: ConsortiumId,
+    manifest: &Canonical<LogManifest>,
+) -> Result<Arc<Store>, StoreError> {
+    let path = config.database_dir();
+    let key_dir = config.data_keys_dir();
+    let wrapping = wrapping_key_name()?;
+
+    let store = match backend {
+        // A single node has its own database. With PostgreSQL, the process that holds the lease writes.
+        StorageBackend::Embedded => {
+            Store::create(&path, &StoreOptions { reserve_bytes: DATABASE_FLOOR_BYTES, ..StoreOptions::default() })?
+        }
+        StorageBackend::Writer(lease) => Store::create_postgres(lease, &path)?,
+
+        // A replica cannot write, so it skips the set-up below.
+        StorageBackend::Replica(replica) => {
+            let store = Store::open_replica(replica, &path)?;
+            store.attach_data_keys(store.open_data_keys(&key_dir, keys, &wrapping)?);
+            return Ok(Arc::new(store));
+        }
+    };
+
+    // Record whose database this is, which fails if it belongs to another hub, and register our log in it.
+    let log = LogManifest::log_id(manifest);
+    store.bind(&StoreIdentity { consortium, hub: manifest.value().hub, log })?;
+    store.logs.register_log(&log, manifest.value().origin.as_str(), manifest.bytes())?;
+
+    // While the hub moves to another token, the data keys may still be wrapped by the former one.
+    if config.former_keys.is_some() {
+        store.rewrap_data_keys(&key_dir, keys, &wrapping)?;
+    }
+    store.attach_data_keys(store.open_data_keys(&key_dir, keys, &wrapping)?);
+
+    // The built-in policy is always available in the store.
+    let baseline = PolicyBundle::baseline();
+    store.policies.put_policy(&baseline.digest(), &baseline.to_bytes())?;
+    Ok(Arc::new(store))
+}
+
+/// Starts the loops that run for as long as the node does.
+fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config: &HubConfig, peers: NetworkHandle) {
+    let HubServices { log, policy, publisher, withdrawals, subjects, sightings, sync, lifecycle, .. } = services;
+    let mut jobs = Spawner { tasks, failures: &log.jobs };
+
+    // Routine work: deleting expired data, keeping the sharing policy current, and sending delayed publishes.
+    let relay_bytes = config.storage.relay_bytes;
+    jobs.spawn("housekeeping", log, move |log, job| prune_keys_and_envelopes_periodically(log, relay_bytes, job));
+    jobs.spawn("policy", policy, move |policy, job| policy::keep_policy_current(policy, peers.clone(), job));
+    jobs.spawn("holds", publisher, waiting::run_timed_releases);
+
+    // The activity record.
+    jobs.spawn("activity record", &log.activity, ActivityLog::flush_periodically);
+    jobs.spawn("activity expiry", log, expire_activity_periodically);
+
+    // Taking objects back, and destroying them.
+    jobs.spawn("withdrawals", sync, withdrawals::run_withdrawal_loop);
+    jobs.spawn("receipts", sync, withdrawals::run_receipt_polling_loop);
+    jobs.spawn("destruction", withdrawals, withdrawal::destroy_when_due);
+    jobs.spawn("clean-up", publisher, cleanup::run_erasure_cleanup);
+    let retention = Arc::new(RetentionService::new(publisher.clone(), withdrawals.clone()));
+    jobs.spawn("retention", &retention, RetentionService::run_expiry_loop);
+    jobs.spawn("erasures", subjects, DataSubjectService::enforce_erasures);
+    jobs.spawn("stricter versions", withdrawals, withdrawal::run_overshare_withdrawal_loop);
+    jobs.spawn("superseded versions", withdrawals, withdrawal::run_supersession_logging_loop);
+    jobs.spawn("derived objects", withdrawals, withdrawal::run_cascade_loop);
+    jobs.spawn("quarantine notices", publisher, quarantine::retry_notices_periodically);
+
+    // Publishing without a request.
+    jobs.spawn("related objects", publisher, crate::publish::revise::republish::run_marking_propagation);
+    jobs.spawn("sightings", sightings, sightings::run_forwarding_loop);
+    jobs.spawn("declared sites", &services.sites, SiteDeclarationService::reload_on_changes);
+    jobs.spawn("own sites", &services.sites, SiteDeclarationService::resend_on_changes);
+
+    // Exchanges with peers.
+    jobs.spawn("time check", sync, time_check::run_time_checks);
+    jobs.spawn("start-up check", sync, gate::poll_peers_about_own_log);
+    jobs.spawn("direct deliveries", sync, deliver::run_outbox_loop);
+    jobs.spawn("patches", sync, patches::run_patch_expansion);
+    jobs.spawn("waiting versions", sync, waiting_versions::run_restriction_checks);
+    jobs.spawn_procedure("whole views", publisher, patches::serve_whole_views);
+    jobs.spawn("contacts", sync, contacts::distribute_and_prune_cards);
+
+    // Making up for what this hub or another one has lost or missed.
+    jobs.spawn("own envelopes", lifecycle, own_envelopes::run_envelope_recovery);
+    jobs.spawn("rebuilding", lifecycle, rebuild::run_rebuild_loop);
+    jobs.spawn("republishing", lifecycle, succession::run_republish_loop);
+    jobs.spawn("history", &services.history, HistoryService::run_job_loop);
+    jobs.spawn("missed updates", &services.missed, MissedUpdateService::run_resend_loop);
+    jobs.spawn("repair", lifecycle, repair::run_repair_loop);
+
+    // Keys and certificates.
+    jobs.spawn("key renewal", lifecycle, renewal::run_key_rotation);
+    let desk = renewal::issuing_service::DeskSettings::from_config(config);
+    let renew_certificate =
+        move |service, job| renewal::issuing_service::poll_issuing_service(service, desk.clone(), job);
+    jobs.spawn("issuing service", lifecycle, renew_certificate);
+    jobs.spawn("certificate", lifecycle, renewal::certificate::watch_certificate);
+}
+
+/// Starts the tasks that end when their work is done. `unapplied` names the journaled withdrawals to complete.
+fn spawn_one_off_jobs(tasks: &mut Supervisor, services: &HubServices, unapplied: Vec<String>) {
+    let HubServices { catalog, withdrawals, lifecycle, log, .. } = services;
+    let mut jobs = Spawner { tasks, failures: &log.jobs };
+
+    jobs.spawn("search index", catalog, Catalog::backfill_search_indexes);
+    jobs.spawn_procedure("migrations", &Arc::new(services.build_migrator()), Migrator::run_in_background);
+    let finish_unapplied =
+        move |service, job| withdrawal::finish_unapplied_withdrawals(service, unapplied.clone(), job);
+    jobs.spawn("journaled withdrawals", withdrawals, finish_unapplied);
+    jobs.spawn("cut-off withdrawals", withdrawals, withdrawal::log_cut_off_withdrawals);
+    jobs.spawn_procedure("log recovery", lifecycle, pull::run_log_recovery);
+    jobs.spawn_procedure("restored journal", log, pull::trust_once_log_is_complete);
+    jobs.spawn("leaving", lifecycle, leaving::await_request_and_leave);
+}
+
+struct Spawner<'a> {
+    tasks: &'a mut Supervisor,
+    failures: &'a JobFailures,
+}
+
+impl Spawner<'_> {
+    fn spawn<S: Send + Sync + 'static, F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        name: &str,
+        service: &Arc<S>,
+        start: impl Fn(Arc<S>, Job<'static>) -> F + Send + 'static,
+    ) {
+        let service = service.clone();
+        self.tasks.spawn_job(Job::new(self.failures, name), move |job| start(service.clone(), job));
+    }
+
+    /// Starts work that has no steps. It counts as failing only from a panic to its restart.
+    fn spawn_procedure<S: Send + Sync + 'static, F: Future<Output = ()> + Send + 'static>(
+        &mut self,
+        name: &str,
+        service: &Arc<S>,
+        start: impl Fn(Arc<S>) -> F + Send + 'static,
+    ) {
+        self.spawn(name, service, move |service, job| {
+            job.record_success();
+            start(service)
+        });
+    }
+}
+
+/// Periodically destroys expired audience keys and deletes old relayed envelopes.
+async fn prune_keys_and_envelopes_periodically(local: Arc<LocalLog>, relay_bytes: u64, job: Job<'_>) {
+    job.repeat(Next::After(HOUSEKEEPING_PERIOD), || -> Result<(), ServiceError> {
+        audiences::expiry::destroy_expired_keys(&local);
+
+        let count = local.store.envelopes.expire_envelopes(local.confirmed_now(), relay_bytes, EXPIRED_PER_ROUND)?;
+        if count > 0 {
+            tracing::info!(count, "deleted expired relayed envelopes");
+        }
+        Ok(())
+    })
+    .await;
+}
+
+async fn expire_activity_periodically(local: Arc<LocalLog>, job: Job<'_>) {
+    local.activity.clone().expire_periodically(Arc::new(move || local.confirmed_now()), job).await;
 }

@@ -1,21 +1,24 @@
-//! Builds the services of a hub and connects them with each other. Nothing runs yet.
+//! Builds the services of a hub from its identity and dependencies, and connects them with each other. Nothing runs
+//! yet.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
+use cresset_crypto::Verifier;
 use cresset_crypto::at_rest::DataKey;
-use cresset_network::NetworkHandle;
+use cresset_interop::Formats;
+use cresset_network::transport::Clock;
+use cresset_network::{Network, NetworkHandle, NetworkParts, Serve};
 use cresset_policy::detectors::{Detectors, PseudonymKey};
 use cresset_protocol::codec::Canonical;
-use cresset_protocol::ids::SECONDS_PER_DAY;
+use cresset_protocol::ids::{HubId, SECONDS_PER_DAY};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_provenance::{Store, WriterEvent};
 use cresset_token::KeyStore;
+use rustls::pki_types::CertificateDer;
 use tokio::sync::{Notify, mpsc, watch};
 
-use super::credentials::HubCredentials;
-use super::error::StartError;
-use super::services::{HubDependencies, HubServices};
-use super::writer;
+use super::{StartError, writer};
 use crate::activity::ActivityLog;
 use crate::benign::BenignValueService;
 use crate::catalog::Catalog;
@@ -25,22 +28,26 @@ use crate::imports::ImportService;
 use crate::ingest::IngestService;
 use crate::jobs::JobFailures;
 use crate::lifecycle::LifecycleService;
-use crate::log::LocalLog;
+use crate::lifecycle::renewal::connection_keys;
 use crate::log::audiences::AudienceKeyManager;
-use crate::log::departure::DepartureState;
 use crate::log::event_spool::EventSpool;
 use crate::log::status::LogState;
 use crate::log::urgency::UrgentWorkTracker;
-use crate::membership::first_contact::FirstContactCheck;
+use crate::log::{DepartureState, LocalLog};
+use crate::membership::{FirstContactCheck, Membership};
 use crate::missed::MissedUpdateService;
 use crate::policy::PolicyService;
-use crate::publish::{PublishSecrets, Publisher, PublisherParts};
+use crate::publish::{AssetSource, PublishSecrets, Publisher, PublisherParts};
 use crate::quarantine::QuarantineFilter;
-use crate::review::ReviewQueue;
+use crate::review::quality::QualityChecks;
+use crate::review::{GatewayDrafts, ReviewQueue};
 use crate::sightings::SightingService;
 use crate::sites::SiteDeclarationService;
-use crate::state::confirmed_clock::ConfirmedClock;
+use crate::state::backend::StorageBackend;
+use crate::state::clock::{ConfirmedClock, MonotonicClock};
+use crate::state::data_dir::DataDir;
 use crate::state::disk_reserve::DiskReserve;
+use crate::state::folder::StateDirectory;
 use crate::subject::{DataSubjectService, ErasureLedger};
 use crate::supervisor::Supervisor;
 use crate::suppression::{SuppressionKey, SuppressionService};
@@ -210,9 +217,6 @@ fn build_publisher(
     let suppressions = SuppressionService::new(log.clone(), catalog.clone(), key, &config.fence_dir());
 
     Ok(Arc::new(Publisher::new(PublisherParts {
-        me,
-        store: store.clone(),
-        membership: log.membership.clone(),
         log: log.clone(),
         policy,
         catalog,
@@ -292,4 +296,106 @@ fn build_lifecycle(
         sync: sync.clone(),
         renewal: Default::default(),
     })
+}
+
+/// The dependencies that the node passes to the hub, besides its configuration.
+pub struct HubDependencies {
+    /// The storage back end.
+    pub backend: StorageBackend,
+    pub keys: Arc<dyn KeyStore>,
+    /// The wall clock.
+    pub clock: Clock,
+    /// Measures running time, and so reveals jumps of the wall clock.
+    pub monotonic: MonotonicClock,
+    /// The formats that the hub reads and writes.
+    pub formats: Formats,
+    /// The detectors that scan objects before policy decides.
+    pub detectors: Detectors,
+    /// The constituents' assets, for what is released while the hub starts.
+    pub asset_source: AssetSource,
+    /// Quality checks before a release.
+    pub checks: QualityChecks,
+    /// The unpublished drafts of gateway accounts.
+    pub drafts: Arc<dyn GatewayDrafts>,
+}
+
+/// The services of a running hub. Only the code that wires them holds this value; everything else gets the services that it needs.
+pub struct HubServices {
+    /// The storage back end.
+    pub backend: StorageBackend,
+    /// Direct database access that bypasses policy. For the node and the control API, never for a feature.
+    pub store: Arc<Store>,
+    /// The directory of the accounts. The journal sees only what is written through this value.
+    pub accounts_folder: StateDirectory,
+    pub log: Arc<LocalLog>,
+    /// The policy in force.
+    pub policy: Arc<PolicyService>,
+    /// The stored objects.
+    pub catalog: Arc<Catalog>,
+    pub review: Arc<ReviewQueue>,
+    /// Publishing.
+    pub publisher: Arc<Publisher>,
+    /// Withdrawals, destruction and legal holds.
+    pub withdrawals: Arc<Withdrawals>,
+    /// Imports from partner consortia.
+    pub imports: Arc<ImportService>,
+    /// Requests of data subjects.
+    pub subjects: Arc<DataSubjectService>,
+    pub sightings: Arc<SightingService>,
+    /// This country's declared sites.
+    pub sites: Arc<SiteDeclarationService>,
+    /// History for new members.
+    pub history: Arc<HistoryService>,
+    /// Updates that other hubs missed.
+    pub missed: Arc<MissedUpdateService>,
+    /// Receiving.
+    pub ingest: Arc<IngestService>,
+    /// Replication.
+    pub sync: Arc<Replicator>,
+    /// Key rotation, recovery and leaving.
+    pub lifecycle: Arc<LifecycleService>,
+    /// The progress of replication.
+    pub replication: watch::Receiver<ReplicationStatus>,
+    /// Microseconds that the last signature pair took.
+    pub sign_us: Arc<AtomicU64>,
+    /// The background tasks. The caller watches [`Supervisor::wait_for_failure`], and may add its own.
+    pub tasks: Supervisor,
+}
+
+pub(super) struct HubCredentials {
+    pub(super) me: HubId,
+    pub(super) data_dir: DataDir,
+    pub(super) membership: Arc<Membership>,
+    chain: Vec<CertificateDer<'static>>,
+}
+
+impl HubCredentials {
+    pub(super) fn read(data_dir: DataDir, keys: &dyn KeyStore, clock: &Clock) -> Result<Self, StartError> {
+        let me = data_dir.load_manifest()?.value().hub;
+        let certificates = data_dir.load_certificates()?;
+        let encryption_keys = data_dir.unwrap_encryption_keys(keys)?;
+        let groups = data_dir.load_group_documents(keys)?;
+        let membership = Membership::open(me, data_dir.clone(), certificates.root, encryption_keys, groups, clock())?;
+        let chain = certificates.chain.into_iter().map(CertificateDer::from).collect();
+        Ok(Self { me, data_dir, membership: Arc::new(membership), chain })
+    }
+
+    pub(super) fn start_network(
+        &self,
+        config: &HubConfig,
+        keys: &Arc<dyn KeyStore>,
+        clock: &Clock,
+        serve: Arc<dyn Serve>,
+    ) -> Result<Network, StartError> {
+        let parts = NetworkParts {
+            identity: connection_keys::build_identity(self.me, keys, self.chain.clone())?,
+            membership: self.membership.subscribe_transport(),
+            clock: clock.clone(),
+            verifier: Arc::new(Verifier),
+            serve,
+            listen: config.network.listen.clone(),
+            networks: config.network.networks.clone(),
+        };
+        Ok(Network::start_with(parts, config.network.build_routing()?)?)
+    }
 }

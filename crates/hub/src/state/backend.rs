@@ -1,11 +1,25 @@
 //! Where a process finds the hub's state: on its own disk, or in PostgreSQL.
+//!
+//! A restore of PostgreSQL from a backup is detected by a counter. The writer increments a counter in the database, and
+//! then in the anti-rollback fence directory on its own disk. A database with a lower counter was restored. The lease
+//! epoch cannot show that, because a backup usually has the last writer's epoch.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use cresset_network::transport::Clock;
+use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::postgres::{Lease, PostgresFiles, Replica};
 
-use super::folder::StateDirectory;
+use super::folder::{DataDirError, StateDirectory, create_private_directory};
 use crate::config::HubConfig;
+use crate::jobs::{Job, Next};
+
+const FILE: &str = "writer.stamp";
+const FILE_BYTES_MAX: usize = 16;
+/// A restore that goes back less than this may be missed.
+const PERIOD: Duration = Duration::from_secs(10);
 
 /// The storage of one run of a node.
 #[derive(Clone, Default)]
@@ -59,5 +73,69 @@ impl StorageBackend {
 
     pub(super) fn folder(&self, name: &'static str, path: PathBuf) -> StateDirectory {
         StateDirectory::new(path, self.postgres_files().map(|files| (files, name)))
+    }
+}
+
+/// A counter kept both in PostgreSQL and on this disk, to detect a restore.
+pub(crate) struct RestoreDetector {
+    database: StateDirectory,
+    disk: StateDirectory,
+}
+
+impl RestoreDetector {
+    /// Creates the detector; `None` unless this process is the writer on PostgreSQL.
+    pub(crate) fn from_backend(backend: &StorageBackend, config: &HubConfig) -> Option<Self> {
+        backend.lease().map(|_| Self {
+            database: backend.fence_directory(config),
+            disk: StorageBackend::Embedded.fence_directory(config),
+        })
+    }
+
+    /// Whether the database has lost what this machine wrote to it.
+    pub(crate) fn was_database_rolled_back(&self) -> Result<bool, DataDirError> {
+        Ok(read_counter(&self.database)? < read_counter(&self.disk)?)
+    }
+
+    /// Advances both counters. They follow the clock, so that a standby does not report a restore that another writer has handled.
+    pub(crate) fn advance_counters(&self, now: UnixSeconds) -> Result<(), DataDirError> {
+        let next = read_counter(&self.database)?.max(read_counter(&self.disk)?).saturating_add(1).max(now.0);
+        self.database.write(FILE, &codec::encode(&next))?;
+        create_private_directory(self.disk.directory())?;
+        self.disk.write(FILE, &codec::encode(&next))
+    }
+
+    pub(crate) async fn advance_counters_periodically(self, clock: Clock, mut job: Job<'_>) {
+        job.wait(Next::After(PERIOD)).await;
+        job.repeat(Next::After(PERIOD), move || self.advance_counters(clock())).await;
+    }
+}
+
+fn read_counter(folder: &StateDirectory) -> Result<u64, DataDirError> {
+    let Some(bytes) = folder.read_optional(FILE, FILE_BYTES_MAX)? else { return Ok(0) };
+    codec::decode(&bytes, FILE_BYTES_MAX)
+        .map_err(|_| DataDirError::Damaged { path: folder.path(FILE), what: "a restore-detection counter" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_is_detected_and_a_failover_is_not() {
+        let root = tempfile::tempdir().unwrap();
+        let machine = |name| RestoreDetector {
+            database: root.path().into(),
+            disk: StateDirectory::from(&root.path().join(name)),
+        };
+        let first = machine("first");
+        let second = machine("second");
+        first.advance_counters(UnixSeconds(100)).unwrap();
+        let backup = first.database.read(FILE, FILE_BYTES_MAX).unwrap();
+        second.advance_counters(UnixSeconds(50)).unwrap();
+        assert!(!first.was_database_rolled_back().unwrap() && !second.was_database_rolled_back().unwrap());
+        first.database.write(FILE, &backup).unwrap();
+        assert!(second.was_database_rolled_back().unwrap());
+        second.advance_counters(UnixSeconds(50)).unwrap();
+        assert!(!second.was_database_rolled_back().unwrap());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -210,8 +210,7 @@ pub fn read(path: &Path, bytes_max: usize) -> Result<Vec<u8>, DataDirError> {
     })?;
 
     let mut bytes = Vec::new();
-    std::io::Read::read_to_end(&mut std::io::Read::take(file, bytes_max as u64 + 1), &mut bytes)
-        .map_err(make_io_error_mapper(path))?;
+    Read::read_to_end(&mut Read::take(file, bytes_max as u64 + 1), &mut bytes).map_err(make_io_error_mapper(path))?;
     if bytes.len() > bytes_max {
         return Err(DataDirError::Damaged { path: path.to_owned(), what: "data within the size limit" });
     }

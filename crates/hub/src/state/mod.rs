@@ -2,11 +2,9 @@
 
 pub mod backend;
 pub mod clock;
-pub mod confirmed_clock;
 pub mod data_dir;
 pub mod disk_reserve;
 pub mod escrow;
-pub mod file_names;
 pub mod folder;
 pub mod journal;
 pub mod orders;
@@ -14,5 +12,4 @@ mod recovery_files;
 pub mod roster_chain;
 pub mod shared_keys;
 pub mod software_keys;
-pub(crate) mod stamp;
 mod wrapped_secrets;

@@ -6,8 +6,7 @@ use cresset_protocol::{codec, domain};
 use cresset_token::KeyStore;
 use minicbor::{Decode, Encode};
 
-use super::folder::DataDirError;
-use crate::state::data_dir::{DataDir, wrapping_key_name};
+use crate::state::data_dir::{DataDir, DataDirError, wrapping_key_name};
 use crate::state::wrapped_secrets::{WrappedSecret, list_encryption_key_files};
 
 const OWN_RECOVERY_KEYS: &str = "recovery-key-ids.cbor";

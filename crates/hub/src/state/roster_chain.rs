@@ -13,8 +13,7 @@ use cresset_protocol::membership::summary::RosterSummary;
 use cresset_protocol::membership::verify::RosterError;
 use cresset_protocol::signing::SignatureVerifier;
 
-use super::data_dir::DataDir;
-use super::folder::DataDirError;
+use super::data_dir::{DataDir, DataDirError};
 
 const CHAIN: &str = "chain.cbor";
 /// Room for the largest body with the signatures and consents of a rescue.

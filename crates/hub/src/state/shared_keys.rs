@@ -8,10 +8,9 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
 use parking_lot::Mutex;
 
-use super::backend::StorageBackend;
+use super::backend::{RestoreDetector, StorageBackend};
 use super::folder::{DataDirError, StateDirectory};
 use super::software_keys::{KeySnapshot, SoftwareKeys};
-use super::stamp::RestoreDetector;
 use crate::config::HubConfig;
 use crate::jobs::{Job, Next};
 

@@ -12,9 +12,8 @@ use cresset_token::KeyStoreConfig;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-use super::folder::DataDirError;
+use super::folder::{DataDirError, create_private_directory, make_io_error_mapper, read, write_atomically};
 use crate::config::HubConfig;
-use crate::state::folder::{create_private_directory, make_io_error_mapper, read, write_atomically};
 
 /// Names of the folders of `[keys]` and `[former_keys]` in backups and snapshots.
 const FOLDERS: [&str; 2] = ["software-keys", "former-software-keys"];

@@ -11,9 +11,8 @@ use cresset_protocol::{codec, domain};
 use cresset_token::{KeyStore, KeyStoreError};
 use minicbor::{Decode, Encode};
 
-use super::folder::DataDirError;
+use super::folder::{DataDirError, StateDirectory};
 use crate::state::data_dir::{DataDir, wrapping_key_name};
-use crate::state::folder::StateDirectory;
 
 /// Room for the maximum number of group documents, plus encryption overhead.
 const GROUPS_BYTES_MAX: usize = GROUPS_MAX * PLAINTEXT_BYTES + (4 << 10);

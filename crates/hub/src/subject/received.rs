@@ -102,7 +102,7 @@ impl DataSubjectService {
     }
 
     /// Whether another admitted view of the same version has more than this one, or has kept a rest after an erasure.
-    pub(super) fn has_fuller_copy(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
+    fn has_fuller_copy(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
         let copies = self.publisher.store().catalog.object_records(&record.object.uuid)?;
         Ok(copies.iter().any(|other| {
             other.object != record.object
@@ -113,7 +113,7 @@ impl DataSubjectService {
     }
 
     /// Repeats the replacement that a crash or an error has interrupted, if any. `is_unfinished` is the content of the ledger's lock.
-    pub(super) fn finish_interrupted_replacement(&self, is_unfinished: &mut bool) -> Result<(), ServiceError> {
+    fn finish_interrupted_replacement(&self, is_unfinished: &mut bool) -> Result<(), ServiceError> {
         if *is_unfinished {
             let store = self.publisher.store();
             match store.cursors.stashed(REST)?.and_then(|stashed| decode_stashed_copy(&stashed)) {

@@ -16,7 +16,7 @@ use super::SuppressionService;
 use super::entry::{
     Correction, SuppressedContent, SuppressionEntry, WithdrawnVersionDigests, object_entry_prefix, version_entry_name,
 };
-use super::key::KeyedDigest;
+use super::matcher::KeyedDigest;
 use crate::catalog::{Cursor, VERSION_STEP};
 use crate::log::erasures::find_version_at_leaf;
 

@@ -5,8 +5,7 @@ use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::private::WithdrawCode;
 use minicbor::{Decode, Encode};
 
-use super::key::KeyedDigest;
-use super::matcher::ValueSpelling;
+use super::matcher::{KeyedDigest, ValueSpelling};
 
 /// The suppression entry for one value, or for one version of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

@@ -1,16 +1,21 @@
-//! Finds a data subject's identifier in text. It matches by digest, so an erased value can be found without being stored.
+//! Finds a data subject's identifier in a text and its decoded forms. It matches by keyed digest, so an erased value
+//! can be found without being stored.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::hash::Hasher;
 use std::ops::Range;
+use std::time::{Duration, Instant};
 
+use aws_lc_rs::hmac;
+use cresset_interop::extract::{self, ExtractionError};
 use cresset_interop::fields::text;
 use cresset_interop::observable::{Observable, Token, TokenKind, is_file_extension, strip_quotes, tokens};
 use cresset_protocol::object::cti::{Attribute, PathStep, Unit};
+use data_encoding::BASE64_MIME;
 use minicbor::{Decode, Encode};
 
-use super::decoded_forms::DecodedForms;
-use super::key::{KeyedDigest, SuppressionKey};
 use crate::error::ServiceError;
 
 /// Shorter values match too much to be erased safely.
@@ -18,6 +23,11 @@ const CHARS_MIN: usize = 3;
 const CHARS_MAX: usize = 512;
 /// Tokens after a mailbox in which the extension of a file name is looked for.
 const TAIL_TOKENS_MAX: usize = 32;
+
+/// Shortest text that may be an attachment in Base64.
+const ATTACHMENT_CHARS_MIN: usize = 16;
+/// After this time, no further document of a received object is parsed.
+const OBJECT_PARSE_TIME_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 pub(super) struct ValueSpelling {
@@ -186,7 +196,7 @@ impl SubjectValueMatcher {
         self.search_content(text) != SearchOutcome::Absent
     }
 
-    pub(super) fn search_content(&self, text: &str) -> SearchOutcome {
+    fn search_content(&self, text: &str) -> SearchOutcome {
         if self.is_in_text(text) {
             return SearchOutcome::Found;
         }
@@ -337,11 +347,132 @@ fn split_quoted_spans(mut rest: &str) -> impl Iterator<Item = &str> {
     })
 }
 
+thread_local! {
+    /// Inside [`limit_parsing`], the time from which documents count as unreadable.
+    static PARSE_DEADLINE: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Runs the searches of one received object. The parser's limits are for one file, and an object can have thousands, so the rest
+/// count as unreadable after the first failure or [`OBJECT_PARSE_TIME_MAX`].
+pub(crate) fn limit_parsing<T>(search: impl FnOnce() -> T) -> T {
+    /// Lifts the limit even after a panic, because the thread is reused.
+    struct ResetGuard;
+    impl Drop for ResetGuard {
+        fn drop(&mut self) {
+            PARSE_DEADLINE.set(None);
+        }
+    }
+
+    PARSE_DEADLINE.set(Some(Instant::now() + OBJECT_PARSE_TIME_MAX));
+    let _reset = ResetGuard;
+    search()
+}
+
+/// The decoded forms of a text: as a Base64 file, without transfer encoding or markup, or as a canonical URL.
+#[derive(Default)]
+struct DecodedForms {
+    texts: Vec<String>,
+    /// Whether the parser process failed on the file.
+    is_incomplete: bool,
+}
+
+impl DecodedForms {
+    fn new(text: &str) -> Self {
+        let mut forms = Self::default();
+        if let Some(file) = find_embedded_file(text) {
+            forms.add_text_of_file(&file);
+        }
+        if text.contains("//") && !text.contains(char::is_whitespace) {
+            forms.texts.push(Observable::read(text).to_string());
+        }
+
+        forms.texts.retain(|form| form != text.trim_end());
+        forms
+    }
+
+    fn add_text_of_file(&mut self, file: &[u8]) {
+        let deadline = PARSE_DEADLINE.get();
+        if deadline.is_some_and(|deadline| Instant::now() >= deadline) && extract::needs_parser_process(file) {
+            self.is_incomplete = true;
+            return;
+        }
+
+        let extracted = extract::read(file);
+        self.is_incomplete = extracted.unread.is_some_and(ExtractionError::is_parser_fault);
+        if self.is_incomplete && deadline.is_some() {
+            PARSE_DEADLINE.set(Some(Instant::now()));
+        }
+        self.texts.extend(extracted.pieces.into_iter().map(|piece| piece.text));
+    }
+}
+
+/// Whether a search of this unit needs the parser process, and so may take long.
+pub(crate) fn has_embedded_document(unit: &Unit) -> bool {
+    let is_document = |text: &str| find_embedded_file(text).is_some_and(|file| extract::needs_parser_process(&file));
+    unit.attributes.iter().filter_map(text).any(|text| is_document(&text))
+}
+
+/// The file that a text has in Base64, or the text itself if it may have transfer encoding or markup.
+fn find_embedded_file(text: &str) -> Option<Cow<'_, [u8]>> {
+    let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
+    let may_be_file = text.as_bytes().get(..ATTACHMENT_CHARS_MIN).is_some_and(|start| start.iter().all(is_base64))
+        && !text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if may_be_file && let Ok(file) = BASE64_MIME.decode(text.as_bytes()) {
+        return Some(file.into());
+    }
+
+    (text.contains('=') || text.contains("</")).then(|| text.as_bytes().into())
+}
+
+/// A truncated MAC. Nobody without the key can search for a collision, so 64 bits suffice.
+pub(crate) type KeyedDigest = u64;
+
+/// Computes keyed digests, which reveal nothing without access to the HSM token.
+#[derive(Clone)]
+pub(crate) struct SuppressionKey {
+    mac: hmac::Key,
+    filter: (u64, u64),
+    values: (u64, u64),
+}
+
+impl SuppressionKey {
+    pub(crate) fn derive(secret: &[u8]) -> Self {
+        let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), b"cresset/suppression/1\n");
+        let key = Self { mac: hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()), filter: (0, 0), values: (0, 0) };
+        let subkey = |purpose: &str| (key.digest(purpose, &[0]), key.digest(purpose, &[1]));
+        Self { filter: subkey("filter"), values: subkey("values"), ..key }
+    }
+
+    /// The keyed digest of `bytes`, with `purpose` as the domain separator.
+    pub(crate) fn digest(&self, purpose: &str, bytes: &[u8]) -> KeyedDigest {
+        let tag = hmac::sign(&self.mac, &[purpose.as_bytes(), b"\0", bytes].concat());
+        tag.as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes)
+    }
+
+    /// A digest that is cheap enough for every word of a document, and too short to identify one.
+    fn short_digest(&self, word: &str) -> u16 {
+        siphash(self.filter, word) as u16
+    }
+
+    /// A digest that identifies a value, and is cheap enough for every row of a block list.
+    pub(crate) fn value_digest(&self, value: &str) -> KeyedDigest {
+        siphash(self.values, value)
+    }
+}
+
+#[expect(deprecated, reason = "`DefaultHasher` takes no key, and its results may change with Rust's version")]
+fn siphash(key: (u64, u64), text: &str) -> u64 {
+    let mut hasher = std::hash::SipHasher::new_with_keys(key.0, key.1);
+    hasher.write(text.as_bytes());
+    hasher.finish()
+}
+
 #[cfg(test)]
 mod tests {
     use data_encoding::BASE64;
 
     use super::*;
+    use crate::suppression::{SearchOutcome, SubjectValueMatcher};
 
     #[test]
     fn it_matches_the_subject_and_nobody_else() {
@@ -403,5 +534,21 @@ mod tests {
         assert!(
             SubjectValueMatcher::new("https://x.example/~ann").unwrap().is_in_content("hxxps://X.example:443/%7Eann")
         );
+    }
+
+    #[test]
+    fn a_document_that_is_not_parsed_may_have_any_value() {
+        let matcher = SubjectValueMatcher::new("jane.doe@mail.example").unwrap();
+        let document = data_encoding::BASE64.encode(b"%PDF-1.7 without any name\n%%EOF\n");
+        assert!(!limit_parsing(|| matcher.is_in_content(&document)));
+
+        limit_parsing(|| {
+            PARSE_DEADLINE.set(Some(Instant::now()));
+            assert_eq!(matcher.search_content(&document), SearchOutcome::Incomplete);
+            assert!(matcher.is_in_content(&document));
+            assert!(matcher.is_in_document(format!(r#"{{"data":"{document}"}}"#).as_bytes()));
+            assert!(!matcher.is_in_content("a=3Db, in plain text"));
+        });
+        assert!(!matcher.is_in_content(&document));
     }
 }

@@ -3,18 +3,12 @@
 //! The list is stored in the database, for backups, and in the anti-rollback fence directory, so that a restore does not roll it
 //! back. A backup directory has a copy as of its newest backup, for a restore on another machine.
 
-mod backup;
-mod cause;
 mod corrections;
-mod decoded_forms;
 mod entry;
-mod hits;
 mod journal;
-mod key;
 mod list;
 mod matcher;
 mod screening;
-mod successors;
 mod withdrawn;
 
 use std::path::Path;
@@ -34,14 +28,11 @@ use crate::error::ServiceError;
 use crate::log::LocalLog;
 use crate::tables::{self, RowChange, Table};
 
-pub use backup::{copy_to_backups, count_entries_in_backups, merge_from_backups};
-pub use cause::{SuppressionCause, SuppressionMatch};
-pub(crate) use decoded_forms::{has_embedded_document, limit_parsing};
-pub(crate) use key::SuppressionKey;
-pub(crate) use matcher::SearchOutcome;
+pub use journal::{copy_to_backups, count_entries_in_backups, merge_from_backups};
 pub use matcher::SubjectValueMatcher;
+pub(crate) use matcher::{SearchOutcome, SuppressionKey, has_embedded_document, limit_parsing};
 pub(crate) use screening::ScreeningContext;
-pub use screening::SuppressionScreener;
+pub use screening::{SuppressionCause, SuppressionMatch, SuppressionScreener};
 pub(crate) use withdrawn::build_pending_rows;
 
 /// Remembers what must not be published again. Every method blocks.

@@ -1,4 +1,5 @@
-//! Checks objects against the suppression list (`protocol-spec/13-withdrawal.md`, 13.6).
+//! Checks objects against the suppression list, and says why one is refused and what its sender can do
+//! (`protocol-spec/13-withdrawal.md`, 13.6).
 //!
 //! Each part of an object costs one lookup. Stored objects are opened only after a hit, to exempt content that is still served.
 
@@ -14,14 +15,14 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::schema::Schema;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectStatus;
+use thiserror::Error;
 
 use super::SuppressionService;
-use super::cause::{SuppressionCause, SuppressionMatch};
 use super::entry::WithdrawnVersionDigests;
-use super::hits::{DigestMatch, ScreenedObject, group_by_version, is_refused_part, record_hit_if_digest_listed};
-use super::key::KeyedDigest;
-use super::list::SuppressionIndex;
-use super::matcher::SubjectValueMatcher;
+use super::list::{
+    DigestMatch, ScreenedObject, SuppressionIndex, group_by_version, is_refused_part, record_hit_if_digest_listed,
+};
+use super::matcher::{KeyedDigest, SubjectValueMatcher};
 use crate::catalog::Query;
 use crate::catalog::ownership::load_own_versions;
 
@@ -426,4 +427,61 @@ impl SuppressionScreener<'_> {
 fn has_feed_tag(object: &CtiObject) -> bool {
     let tag = PathStep::Tag(FEED_TAG.into());
     object.units.of_kind(UnitKind::Tag).any(|unit| unit.attributes.iter().any(|field| field.path.contains(&tag)))
+}
+
+/// Why an object must not be published.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SuppressionMatch {
+    /// The kind of suppressed content.
+    pub cause: SuppressionCause,
+    /// The position and type of the first matching unit, or `None` if the whole object matches.
+    pub unit: Option<(usize, String)>,
+}
+
+/// The kind of suppressed content in an object. No message quotes a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum SuppressionCause {
+    #[error("it has a value that was erased or corrected here for a data subject")]
+    Erased,
+    #[error("version {version} of object `{}` was withdrawn, and this has its content again", object.hyphenated())]
+    Withdrawn {
+        /// The withdrawn object.
+        object: ObjectUuid,
+        version: ObjectVersion,
+    },
+    /// Like `Withdrawn`, for an API client that must not learn the withdrawn object's UUID. The service log names it.
+    #[error("an object was withdrawn, and this has its content again")]
+    WithdrawnUnnamed,
+    /// A new version of a withdrawn object, which cannot be compared with the withdrawn one.
+    #[error(
+        "object `{}` was withdrawn, and this may be the same content: a restore has lost the copy to compare it with",
+        object.hyphenated()
+    )]
+    WithdrawnAndLost {
+        /// The withdrawn object.
+        object: ObjectUuid,
+    },
+}
+
+impl SuppressionCause {
+    /// What the sender can do.
+    pub fn remedy(&self) -> String {
+        let command = match self {
+            Self::Erased => "subject allow VALUE".to_owned(),
+            Self::Withdrawn { object, .. } | Self::WithdrawnAndLost { object } => {
+                format!("object withdrawals allow {}", object.hyphenated())
+            }
+            Self::WithdrawnUnnamed => "object withdrawals allow UUID".to_owned(),
+        };
+        let first_step = match self {
+            Self::WithdrawnAndLost { .. } => "if it is a correction,",
+            _ => "correct it at its source, or",
+        };
+        format!("{first_step} let an operator run `cresset {command} --reason TEXT`")
+    }
+
+    /// The cause with its remedy, for a client that gets one line.
+    pub fn format_with_remedy(&self) -> String {
+        format!("{self}; {}", self.remedy())
+    }
 }

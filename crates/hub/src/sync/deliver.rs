@@ -13,14 +13,14 @@ use cresset_protocol::sync::directory::NoteVerifyError;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{Delivery as Queued, QueueNumber};
-use cresset_tasks::JoinSetExt;
+use cresset_tasks::{JoinSetExt, block_in_place};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::Replicator;
 use crate::ingest::{self, ArrivalRoute, ENVELOPE_BYTES_MAX, IngestOutcome, ReceivedEnvelope, WaitCause};
 use crate::jobs::{Job, Next};
-use crate::log::opening_backup;
+use crate::log::openings;
 use crate::log::outbox::{self, NEVER, find_leaf_binding_header};
 use crate::supervisor::resume_worker_panic;
 
@@ -65,7 +65,7 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>, job: Job<'_>) {
         let peers = sync.network.full_peers().into_iter();
         let hubs: BTreeSet<HubId> = peers.map(|peer| peer.hub).collect();
         for hub in hubs.difference(&connected) {
-            if let Err(error) = cresset_tasks::block_in_place(|| reset_backoff(&sync, hub)) {
+            if let Err(error) = block_in_place(|| reset_backoff(&sync, hub)) {
                 tracing::error!(%hub, %error, "the outbox cannot be written");
             }
         }
@@ -103,7 +103,7 @@ async fn run_sender_loop(sync: Arc<Replicator>, hub: HubId, wake: Arc<Notify>) {
     let mut job = Job::new(&sync.log.jobs, format!("direct deliveries/{hub}")).woken_by(&wake);
     loop {
         job.wait(Next::Notice).await;
-        let due = cresset_tasks::block_in_place(|| load_due_deliveries(&sync, &hub));
+        let due = block_in_place(|| load_due_deliveries(&sync, &hub));
         job.record(due.as_ref().map(drop));
 
         for (is_urgent, number, delivery) in due.unwrap_or_default() {
@@ -173,7 +173,7 @@ async fn attempt_delivery(sync: &Replicator, number: QueueNumber, queued: Queued
 /// Builds a queued delivery, if it can be sent now. One whose content was destroyed is dropped.
 fn build_or_drop_delivery(sync: &Replicator, number: QueueNumber, queued: &Queued) -> Option<Delivery> {
     let to = queued.to;
-    match cresset_tasks::block_in_place(|| build_delivery(sync, queued)) {
+    match block_in_place(|| build_delivery(sync, queued)) {
         Ok(Some(delivery)) => return Some(delivery),
         Ok(None) => {
             // Its checkpoint is not signed yet, or it was withdrawn and the recipient has nothing to get any more.
@@ -200,7 +200,7 @@ fn record_delivery_outcome(
     match outcome {
         // The recipient has stored it, had it already, or will fetch it itself.
         Ok(DeliveryAck::Stored | DeliveryAck::Known | DeliveryAck::WillFetch) => {
-            cresset_tasks::block_in_place(|| outbox::complete_delivery(&sync.log, number, &queued))
+            block_in_place(|| outbox::complete_delivery(&sync.log, number, &queued))
         }
 
         // Park the entry until the recipient reconnects: it may then have been upgraded, and accept it.
@@ -353,9 +353,9 @@ fn ingest_delivery(
     let DeliveryHead { log, index, leaf, .. } = delivery.head;
 
     // Copy a backup that this hub keeps for the sender now, because the next step consumes its bytes.
-    let is_to_keep = opening_backup::may_be_backup(&header)
-        && opening_backup::backup_hubs_for_log(&sync.log, &log).contains(&sync.me);
-    let backup = is_to_keep.then(|| (header.digest(), opening_backup::to_stored_bytes(&header, &delivery.envelope)));
+    let is_to_keep =
+        openings::may_be_backup(&header) && openings::backup_hubs_for_log(&sync.log, &log).contains(&sync.me);
+    let backup = is_to_keep.then(|| (header.digest(), openings::to_stored_bytes(&header, &delivery.envelope)));
 
     let body = delivery.envelope.into();
     let received = ReceivedEnvelope { log, index, leaf, header, body, arrival: ArrivalRoute::Delivered };

@@ -417,7 +417,7 @@ impl FetchLanes {
         }
 
         if !inline.is_empty()
-            && let Err(error) = cresset_tasks::block_in_place(|| ingest_batch(&sync.ingest, inline, true))
+            && let Err(error) = block_in_place(|| ingest_batch(&sync.ingest, inline, true))
         {
             // The leaves are stored, so the inbox will retry their envelopes.
             tracing::error!(%log, %error, "cannot store inline envelopes yet");

@@ -12,7 +12,7 @@ use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::writer::{Head, PeerHeadReport};
 use cresset_provenance::StoreError;
-use cresset_tasks::JoinSetExt;
+use cresset_tasks::{JoinSetExt, block_in_place};
 use tokio::task::JoinSet;
 
 use super::Replicator;
@@ -47,7 +47,7 @@ pub async fn poll_peers_about_own_log(sync: Arc<Replicator>, job: Job<'_>) {
                 tracing::error!(
                     "another node is connected with this hub's keys; this one signs nothing until that is gone"
                 );
-                cresset_tasks::block_in_place(|| sync.log.writer.pause());
+                block_in_place(|| sync.log.writer.pause());
                 sync.log.state.set_status(LogStatus::Elsewhere);
             }
         } else if is_open {
@@ -82,7 +82,7 @@ fn resume_after_other_node(sync: &Replicator) {
     if sync.log.state.status() == LogStatus::Elsewhere {
         // Signatures that the other node has made so far no longer raise the second-node alarm.
         sync.log.state.set_sole_signer_since(sync.log.now());
-        match cresset_tasks::block_in_place(|| sync.log.writer.resume()) {
+        match block_in_place(|| sync.log.writer.resume()) {
             Ok(()) => sync.log.state.set_status(LogStatus::Writer),
             Err(error) => tracing::error!(%error, "the writer does not start; trying again"),
         }
@@ -101,7 +101,7 @@ async fn check_head_with_all_peers(sync: &Arc<Replicator>) {
     questions.join_all().await;
     tokio::time::sleep(GATHERING).await;
     if connected().is_subset(&queried) {
-        cresset_tasks::block_in_place(|| sync.log.writer.peers_asked());
+        block_in_place(|| sync.log.writer.peers_asked());
     }
 }
 
@@ -117,8 +117,8 @@ pub(crate) async fn check_head_with_next_peer(sync: &Arc<Replicator>) {
 /// Asks a peer for its newest tree head of this log and reports it. A missing response proves nothing.
 async fn fetch_and_report_peer_head(sync: &Replicator, hub: HubId) {
     match tokio::time::timeout(ANSWER_TIMEOUT, fetch_own_head_from(sync, hub)).await {
-        Ok(Ok(Some(head))) => cresset_tasks::block_in_place(|| compare_and_report_peer_head(sync, hub, &head)),
-        Ok(Ok(None)) => cresset_tasks::block_in_place(|| sync.log.writer.peer_head(hub, PeerHeadReport::Nothing)),
+        Ok(Ok(Some(head))) => block_in_place(|| compare_and_report_peer_head(sync, hub, &head)),
+        Ok(Ok(None)) => block_in_place(|| sync.log.writer.peer_head(hub, PeerHeadReport::Nothing)),
         Ok(Err(error)) => tracing::debug!(%hub, %error, "cannot get a peer's checkpoint of this log"),
         Err(_) => tracing::debug!(%hub, "timed out waiting for a peer's checkpoint of this log"),
     }
@@ -131,7 +131,7 @@ pub(crate) async fn fetch_own_head_from(
 ) -> Result<Option<SignedCheckpoint>, RequestError> {
     match sync.network.request_checkpoint(hub, sync.log.id).await {
         Ok(head) => {
-            let verified = cresset_tasks::block_in_place(|| verify_own_checkpoint(sync, &head.note));
+            let verified = block_in_place(|| verify_own_checkpoint(sync, &head.note));
             if verified.is_none() {
                 tracing::warn!(%hub, "a peer's head of this log does not verify");
             }

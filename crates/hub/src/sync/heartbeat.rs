@@ -16,7 +16,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::public::{HeadsShare, PublicShare};
 use cresset_protocol::log::record::Blinding;
-use cresset_protocol::log::slot::{Slot, SlotAudit};
+use cresset_protocol::log::slot::{Slot, SlotAudit, SlotError};
 use cresset_protocol::suite::Suite;
 use cresset_protocol::sync::heartbeat::{DueLeaf, Heartbeat};
 use cresset_provenance::log_writer::Lane;
@@ -28,8 +28,7 @@ use tokio::sync::mpsc;
 use super::{Replicator, gate};
 use crate::log::events::{WaitingEvents, collect_due_events};
 use crate::log::is_durable;
-use crate::log::opening_backup::{self, LogBackupError};
-use crate::log::opening_journal;
+use crate::log::openings::{self, LogBackupError};
 use crate::log::records::build_blinded_record;
 use crate::tables::Table;
 
@@ -251,8 +250,8 @@ impl HeartbeatWriter {
         // Encrypt the log's private records that have no backup yet, for the hubs that keep our backups. `covered`
         // is how far earlier backups reach. The lock allows one backup at a time.
         let backing_up = self.sync.log.state.backing_up.lock();
-        let covered = opening_backup::backed_up_size(&self.sync.log)?;
-        let backup = opening_backup::encrypt_next_backup(&self.sync.log, &record)?;
+        let covered = openings::backed_up_size(&self.sync.log)?;
+        let backup = openings::encrypt_next_backup(&self.sync.log, &record)?;
 
         // Attach the backup to a leaf that is not urgent (`false`). It counts as made only once that leaf is
         // appended.
@@ -263,12 +262,12 @@ impl HeartbeatWriter {
             &backup.keepers,
         );
         let response = self.append_urgent_and_wait(NewLeaf { statements: numbers, ..leaf })?;
-        opening_backup::mark_backed_up(&self.sync.log, &backup)?;
+        openings::mark_backed_up(&self.sync.log, &backup)?;
         drop(backing_up);
 
         // The local journal protects private records until they have a backup, so drop what earlier backups cover.
         if let AppendResponse::Signed { first, .. } = response
-            && let Err(error) = opening_journal::prune_backed_up_openings(&self.sync.log, covered, first)
+            && let Err(error) = openings::prune_backed_up_openings(&self.sync.log, covered, first)
         {
             tracing::warn!(%error, "backed-up openings stay in the journal until the next time slot");
         }
@@ -325,7 +324,7 @@ pub enum HeartbeatError {
     Backup(#[from] LogBackupError),
     /// The slot cannot be built from the statements.
     #[error(transparent)]
-    Slot(#[from] cresset_protocol::log::slot::SlotError),
+    Slot(#[from] SlotError),
 }
 
 #[cfg(test)]

@@ -1,12 +1,11 @@
 //! Replication with other hubs: logs, envelopes, direct deliveries, rosters and contacts.
 
-pub mod announce;
 pub mod contacts;
 pub mod deliver;
 pub mod envelopes;
 pub mod evidence;
 pub mod gate;
-mod heads;
+pub mod heads;
 pub mod heartbeat;
 pub(crate) mod patches;
 pub mod replicate;
@@ -31,8 +30,7 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::ingest::IngestService;
 use crate::log::LocalLog;
-use crate::membership::Membership;
-use crate::membership::first_contact::FirstContactCheck;
+use crate::membership::{FirstContactCheck, Membership};
 use crate::policy::PolicyService;
 use crate::withdrawal::Withdrawals;
 

@@ -20,6 +20,7 @@ use cresset_protocol::sync::engine::{
 use cresset_protocol::sync::envelope_queue::QueueInput;
 use cresset_provenance::StoreError;
 use cresset_provenance::logs::peers::HeadObservation;
+use cresset_tasks::block_in_place;
 use tokio::sync::mpsc;
 
 use super::envelopes::FetchLanes;
@@ -131,7 +132,7 @@ impl ReplicationTask {
     }
 
     async fn run_periodic_maintenance(&mut self) {
-        cresset_tasks::block_in_place(|| self.sync.membership.expire_suspensions(self.sync.log.now()));
+        block_in_place(|| self.sync.membership.expire_suspensions(self.sync.log.now()));
         self.step_engine(SyncEngineInput::Tick).await;
         let lag = self.engine.lag();
         self.status.send_modify(|status| status.lag = lag);
@@ -166,17 +167,15 @@ impl ReplicationTask {
             }
 
             // Store verified entries in the mirror, and only then start fetching their encrypted content.
-            SyncEngineOutput::Commit(commit) => {
-                match cresset_tasks::block_in_place(|| self.commit_to_mirror(&commit)) {
-                    Ok(()) => self.lanes.dispatch_envelopes(&commit).await,
-                    Err(error) => self.refuse_log_or_restart_engine(&commit.log, &error).await,
-                }
-            }
+            SyncEngineOutput::Commit(commit) => match block_in_place(|| self.commit_to_mirror(&commit)) {
+                Ok(()) => self.lanes.dispatch_envelopes(&commit).await,
+                Err(error) => self.refuse_log_or_restart_engine(&commit.log, &error).await,
+            },
 
             // A peer's view of this hub's log can reveal a restored disk or a second node.
             SyncEngineOutput::OwnHead { from, log, head } => {
                 if log == self.sync.log.id {
-                    cresset_tasks::block_in_place(|| gate::compare_and_report_peer_head(&self.sync, from, &head));
+                    block_in_place(|| gate::compare_and_report_peer_head(&self.sync, from, &head));
                 }
             }
 
@@ -194,7 +193,7 @@ impl ReplicationTask {
 
             // Put such a proof into our own log, for all to see.
             SyncEngineOutput::Testify(evidence) => {
-                cresset_tasks::block_in_place(|| evidence::append_evidence_leaf(&self.sync.log, &evidence))
+                block_in_place(|| evidence::append_evidence_leaf(&self.sync.log, &evidence))
             }
         }
     }
@@ -218,7 +217,7 @@ impl ReplicationTask {
     fn freeze_forked_log(&self, at: TreeSize, evidence: &EvidenceShare) {
         self.count_refusal("forked-log".into());
 
-        let result = cresset_tasks::block_in_place(|| {
+        let result = block_in_place(|| {
             // Hold the ingest lock, so that no object passes the fork check and is then stored after the log is frozen.
             let _intake = self.sync.ingest.ingest_lock.lock();
             evidence::record_fork(&self.sync.log, at, evidence)

@@ -13,7 +13,7 @@ use cresset_protocol::membership::suspension::SignedSuspension;
 use tokio::task::JoinHandle;
 
 use super::Replicator;
-use crate::membership::portions::take_message;
+use crate::membership::long_file::take_message;
 use crate::state::data_dir::DataDirError;
 
 /// How often an up-to-date hub is checked again, in case it has newer state.

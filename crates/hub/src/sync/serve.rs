@@ -1,6 +1,6 @@
 //! Answers the requests of peers from the store, on blocking threads.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use cresset_network::{
     Delivery, DeliveryAck, EntriesRequest, EnvelopeBytes, EnvelopeRange, Head, LogRequest, LogResponse, Peer, Receipt,
@@ -15,14 +15,14 @@ use cresset_provenance::StoreError;
 
 use super::{Replicator, deliver, heads};
 use crate::log::relay::{is_log_owner, may_receive_envelope};
-use crate::membership::portions::take_message;
+use crate::membership::long_file::take_message;
 use crate::{policy, withdrawal};
 
 /// The server for peers. Its service is attached after the network has started, since the service holds the network
 /// handle.
 #[derive(Default)]
 pub struct StoreServer {
-    sync: std::sync::OnceLock<Arc<Replicator>>,
+    sync: OnceLock<Arc<Replicator>>,
 }
 
 impl StoreServer {

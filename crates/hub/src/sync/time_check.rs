@@ -11,7 +11,7 @@ use futures::future::join_all;
 use super::Replicator;
 use crate::ingest;
 use crate::jobs::{Job, Next};
-use crate::state::confirmed_clock::is_same_time;
+use crate::state::clock::is_same_time;
 use crate::text::format_utc_time;
 
 const TICK: Duration = Duration::from_secs(1);

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use cresset_network::{RECEIPTS_PER_REQUEST_MAX, Receipt, ReceiptsRequest, RequestError};
 use cresset_protocol::ids::{HubId, LogId};
 use cresset_protocol::limits::REASON_BYTES_MAX;
+use cresset_tasks::block_in_place;
 
 use super::{Replicator, heads};
 use crate::catalog::Cursor;
@@ -35,11 +36,10 @@ pub(crate) async fn run_withdrawal_loop(sync: Arc<Replicator>, job: Job<'_>) {
 
 /// Returns whether there are more leaves to read.
 fn apply_next_withdrawals(sync: &Replicator) -> bool {
-    cresset_tasks::block_in_place(|| sync.withdrawals.apply_withdrawals_from_logs(&sync.ingest.ingest_lock))
-        .unwrap_or_else(|error| {
-            tracing::error!(%error, "withdrawals cannot be applied");
-            false
-        })
+    block_in_place(|| sync.withdrawals.apply_withdrawals_from_logs(&sync.ingest.ingest_lock)).unwrap_or_else(|error| {
+        tracing::error!(%error, "withdrawals cannot be applied");
+        false
+    })
 }
 
 /// Polls hubs for receipts until each has sent its final one.
@@ -52,7 +52,7 @@ pub(crate) async fn run_receipt_polling_loop(sync: Arc<Replicator>, job: Job<'_>
         }
         pause = (pause * 2).min(ASK_PAUSE_MAX);
 
-        let recalls = cresset_tasks::block_in_place(|| sync.withdrawals.list_pending_records());
+        let recalls = block_in_place(|| sync.withdrawals.list_pending_records());
         if let Ok(recalls) = &recalls {
             poll_peers_for_receipts(&sync, recalls, |recall, hub| !recall.needs_no_further_receipt_from(hub)).await;
         }
@@ -89,7 +89,7 @@ async fn poll_hub_for_receipts(sync: &Replicator, hub: HubId, recalls: &[&Withdr
 
         let reports = receipts.into_iter().map(|receipt| ComplianceReport { receipt, at: sync.log.now() });
         let reports = recalls.iter().copied().zip(reports).collect();
-        if let Err(error) = cresset_tasks::block_in_place(|| sync.withdrawals.store_reports(hub, reports)) {
+        if let Err(error) = block_in_place(|| sync.withdrawals.store_reports(hub, reports)) {
             return tracing::error!(%hub, %error, "receipts cannot be stored");
         }
     }

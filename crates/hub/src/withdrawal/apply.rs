@@ -1,25 +1,38 @@
 //! Applies a withdrawal to the copies here: stops serving them, and opens a case for the destruction of each
 //! (`protocol-spec/13-withdrawal.md`, 13.2 and 13.4).
+//!
+//! A received withdrawal extends from the view that it names to the version, because a restored owner may not know all
+//! views that it sent.
+//!
+//! A stolen key must not have every hub delete what it holds. So withdrawals have a limit, and a hub whose key may be
+//! stolen can still have its objects hidden, but not destroyed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
 use cresset_protocol::codec;
-use cresset_protocol::ids::{ConsortiumId, HubId, LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::ids::{
+    ConsortiumId, HubId, LeafIndex, LogId, ObjectUuid, ObjectVersion, SECONDS_PER_DAY, UnixSeconds,
+};
 use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::log::slot::{LeafRef, SlotStatement};
-use cresset_provenance::StoreError;
+use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::queues::Queue;
 use cresset_provenance::withdrawal::WithdrawalBatch;
+use cresset_provenance::{Store, StoreError};
+use minicbor::{Decode, Encode};
 
-use super::class::is_stronger_class;
 use super::follow::LoggedWithdrawal;
-use super::mass_limit::RecentWithdrawals;
-use super::{Class, WithdrawalCase, Withdrawals};
+use super::{Class, WithdrawalCase, Withdrawals, is_stronger_class};
 use crate::catalog::superseded;
 use crate::tables::{Table, leaf_name};
 use crate::{review, suppression};
+
+const WINDOW_S: u64 = SECONDS_PER_DAY;
+/// The limit is one per cent of the origin's log, within these bounds.
+const LIMIT_MIN: u64 = 10;
+const LIMIT_MAX: u64 = 100;
 
 /// The withdrawal cases that one batch changes, by the position of the withdrawn leaf.
 type CasesByLeaf = BTreeMap<(LogId, LeafIndex), WithdrawalCase>;
@@ -232,6 +245,142 @@ impl Withdrawals {
         let ObjectRef { log, index, .. } = record.object;
         Ok(LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() })
     }
+
+    /// Extends received withdrawals to the other copies of each withdrawn version, and to those of earlier
+    /// versions. An owner that was restored from a backup may not know all copies that it sent.
+    pub(super) fn extend_to_other_copies(
+        &self,
+        mut withdrawn: Vec<(LoggedWithdrawal, Option<ObjectRecord>)>,
+    ) -> Result<Vec<(LoggedWithdrawal, Option<ObjectRecord>)>, StoreError> {
+        let to_key = |withdrawal: &LoggedWithdrawal| (withdrawal.log, withdrawal.index, withdrawal.class);
+        let already_withdrawn = BTreeSet::from_iter(withdrawn.iter().map(|(withdrawal, _)| to_key(withdrawal)));
+
+        // By object, because a feed is withdrawn with thousands of editions.
+        for versions in self.group_by_object(&withdrawn)?.values() {
+            for (withdrawal, copy) in self.find_covered_copies(versions)? {
+                if !already_withdrawn.contains(&to_key(&withdrawal)) {
+                    withdrawn.push((withdrawal, Some(copy)));
+                }
+            }
+        }
+        Ok(withdrawn)
+    }
+
+    /// Resolves withdrawals to their versions, for each object and class.
+    fn group_by_object(
+        &self,
+        withdrawn: &[(LoggedWithdrawal, Option<ObjectRecord>)],
+    ) -> Result<BTreeMap<(ObjectUuid, Class), WithdrawnVersions>, StoreError> {
+        let mut by_object = BTreeMap::<_, WithdrawnVersions>::new();
+        for (withdrawal, _) in withdrawn {
+            let Some(viewed) = self.find_version_of_view(&withdrawal.log, withdrawal.index)? else { continue };
+
+            // An imported version may be released again, so its withdrawal covers only the view that it names.
+            if !viewed.may_return {
+                let versions = by_object.entry((viewed.uuid, withdrawal.class)).or_default();
+                versions.insert(viewed.version, (viewed, *withdrawal));
+            }
+        }
+        Ok(by_object)
+    }
+
+    /// The stored copies that the withdrawal of these versions covers, each with a withdrawal of its own leaf.
+    fn find_covered_copies(
+        &self,
+        versions: &WithdrawnVersions,
+    ) -> Result<Vec<(LoggedWithdrawal, ObjectRecord)>, StoreError> {
+        let Some((newest, withdrawal)) = versions.values().next_back() else { return Ok(Vec::new()) };
+        let servable = self.publisher.catalog().list_servable_versions(&newest.uuid)?;
+
+        // A stricter version uses this class for selected views, and leaves other outdated versions alone.
+        let is_selective = withdrawal.class == Class::SourceProtection;
+
+        let mut covered = Vec::new();
+        for copy in self.store.catalog.object_records(&newest.uuid)? {
+            let ObjectRef { version, log, index, .. } = copy.object;
+            let is_in_scope = !is_selective || versions.contains_key(&version) || servable.contains(&version);
+            if is_in_scope && newest.covers(&copy) {
+                covered.push((LoggedWithdrawal { log, index, ..*withdrawal }, copy));
+            }
+        }
+        Ok(covered)
+    }
+
+    /// Whether readers get a copy of the version at a leaf, or of an earlier one. Every reader starts from the current version.
+    pub(super) fn serves_version_or_earlier(&self, log: &LogId, index: LeafIndex) -> Result<bool, StoreError> {
+        let Some(viewed) = self.find_version_of_view(log, index)? else { return Ok(false) };
+        let Some(served) = self.publisher.catalog().current_version(&viewed.uuid)?.live() else { return Ok(false) };
+
+        let is_later_release = served.object.log != *log || served.object.index > index;
+        let has_returned = viewed.may_return && is_later_release && served.object.version == viewed.version;
+        Ok(viewed.covers(&served) && !has_returned)
+    }
+
+    fn find_version_of_view(&self, log: &LogId, index: LeafIndex) -> Result<Option<ViewedVersion>, StoreError> {
+        let opening = match self.store.logs.opening(log, index) {
+            Ok(Some(opening)) => opening,
+            Ok(None) | Err(StoreError::UnknownLog { .. }) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(None) };
+
+        let snapshot = self.log.membership.snapshot();
+        Ok(snapshot.roster.hub_by_log(log).map(|hub| ViewedVersion {
+            uuid: share.uuid,
+            version: share.version,
+            origin: hub.id,
+            may_return: share.origin_proof.is_some(),
+        }))
+    }
+
+    /// Whether nothing of a case may be deleted now, unless a person confirms it.
+    pub(super) fn is_destruction_paused(&self, case: &WithdrawalCase) -> bool {
+        if case.awaits_confirmation() {
+            return true;
+        }
+
+        // The owner dates its withdrawals, so those from before a breach cannot be told from the others.
+        case.origin != self.log.me
+            && case.is_unconfirmed_destruction()
+            && self.log.membership.snapshot().may_be_compromised(&case.origin)
+    }
+
+    /// Whether the envelope of a case is here, and stays until a person confirms its destruction.
+    pub(super) fn keeps_envelope(&self, case: &WithdrawalCase) -> Result<bool, StoreError> {
+        if !self.is_destruction_paused(case) {
+            return Ok(false);
+        }
+        let Some(envelope) = self.find_envelope_digest(case)? else { return Ok(false) };
+        self.store.envelopes.holds_envelope(&envelope)
+    }
+
+    /// Counts, for each other hub, the envelopes without a copy that it has withdrawn and that wait for a person.
+    pub fn count_kept_envelopes(&self) -> Result<BTreeMap<HubId, u64>, StoreError> {
+        let mut counts = BTreeMap::<HubId, u64>::new();
+        for case in self.list_open_cases()? {
+            if case.lacks_copy() && case.origin != self.log.me && self.keeps_envelope(&case)? {
+                *counts.entry(case.origin).or_default() += 1;
+            }
+        }
+        Ok(counts)
+    }
+
+    /// The cases in which `hub` has asked for the destruction of a remaining copy or envelope, and nobody has confirmed that.
+    pub(crate) fn list_pending_destructions(&self, hub: &HubId) -> Result<Vec<WithdrawalCase>, StoreError> {
+        let mut cases = self.list_open_cases()?;
+        cases.retain(|case| case.origin == *hub && case.is_unconfirmed_destruction());
+        Ok(cases)
+    }
+
+    /// Makes those cases wait for a person even when the hub is trusted again.
+    pub(crate) fn require_confirmation_of_pending_destructions(&self, hub: &HubId) -> Result<(), StoreError> {
+        let _cases = self.cases.lock();
+        let mut update = WithdrawalBatch::default();
+        for case in self.list_pending_destructions(hub)? {
+            WithdrawalCase { is_mass: true, ..case }.save_as_open(&mut update);
+        }
+        if update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
+    }
 }
 
 /// The case after a repeated withdrawal. `None` if that has no effect: the copy is gone, or the class is no stronger.
@@ -243,4 +392,93 @@ fn escalate_case(case: WithdrawalCase, withdrawal: &LoggedWithdrawal) -> Option<
     // A deadline that is running is not extended.
     let since = if case.class.0 == Class::SourceProtection { case.since } else { withdrawal.at };
     Some(WithdrawalCase { class: WithdrawCode(withdrawal.class), since, ..case })
+}
+
+/// The version that a received view belongs to.
+struct ViewedVersion {
+    uuid: ObjectUuid,
+    version: ObjectVersion,
+    origin: HubId,
+    /// An imported version may be released again after its withdrawal.
+    may_return: bool,
+}
+
+impl ViewedVersion {
+    /// Whether a copy is of this version or an earlier one. Another hub's object with the same UUID is not.
+    fn covers(&self, copy: &ObjectRecord) -> bool {
+        copy.origin == self.origin && copy.object.version <= self.version
+    }
+}
+
+/// The versions of one object that are withdrawn with one class.
+type WithdrawnVersions = BTreeMap<ObjectVersion, (ViewedVersion, LoggedWithdrawal)>;
+
+/// Deletions that one hub or partner requested within the window. Uses the local clock, as an attacker could backdate leaves.
+#[derive(Default, Encode, Decode)]
+#[cbor(map)]
+struct RecentWithdrawals {
+    /// Objects, so that one with many versions counts once.
+    #[n(0)]
+    objects: Vec<(UnixSeconds, ObjectUuid)>,
+    /// Envelopes that this hub only relays.
+    #[n(1)]
+    envelopes: Vec<UnixSeconds>,
+    /// Relayed envelopes of the class error, which include superseded ones. Absent in the rows of releases up to 0.4.0.
+    #[n(2)]
+    corrections: Option<Vec<UnixSeconds>>,
+}
+
+impl RecentWithdrawals {
+    fn load(store: &Store, origin: &str, now: UnixSeconds) -> Result<Self, StoreError> {
+        let mut recent: Self = Table::RecentWithdrawals.open(store).get_cbor(origin)?.unwrap_or_default();
+        recent.objects.retain(|(at, _)| at.0.saturating_add(WINDOW_S) > now.0);
+        recent.envelopes.retain(|at| at.0.saturating_add(WINDOW_S) > now.0);
+        recent.corrections.get_or_insert_default().retain(|at| at.0.saturating_add(WINDOW_S) > now.0);
+        Ok(recent)
+    }
+
+    fn count_case(&mut self, case: &WithdrawalCase, now: UnixSeconds) {
+        match &case.object {
+            None if case.class.0 == Class::Error => push_bounded(self.corrections.get_or_insert_default(), now),
+            None => push_bounded(&mut self.envelopes, now),
+            Some(object)
+                if case.class.0 != Class::Error && self.objects.iter().all(|(_, uuid)| *uuid != object.uuid) =>
+            {
+                push_bounded(&mut self.objects, (now, object.uuid));
+            }
+            Some(_) => {}
+        }
+    }
+
+    /// Whether too many objects are to be destroyed.
+    fn exceeds_mass_limit(&self, log_size: u64) -> bool {
+        self.objects.len() as u64 > daily_limit(log_size)
+    }
+
+    /// Whether a case needs confirmation. Relayed envelopes count separately, so that routine corrections never delay an erasure.
+    fn requires_confirmation(&self, case: &WithdrawalCase, log_size: u64) -> bool {
+        match case.object {
+            Some(_) => case.class.0 != Class::Error && self.exceeds_mass_limit(log_size),
+            None if case.class.0 == Class::Error => {
+                self.corrections.as_ref().map_or(0, Vec::len) as u64 > daily_limit(log_size)
+            }
+            None => self.envelopes.len() as u64 > daily_limit(log_size),
+        }
+    }
+
+    fn add_to_batch(&self, origin: &str, update: &mut WithdrawalBatch) {
+        update.cursors.push(Table::RecentWithdrawals.cbor_row(origin, self));
+    }
+}
+
+fn daily_limit(log_size: u64) -> u64 {
+    (log_size / 100).clamp(LIMIT_MIN, LIMIT_MAX)
+}
+
+/// Appends an item, keeping only as many as are needed to detect that the limit is exceeded.
+fn push_bounded<T>(list: &mut Vec<T>, item: T) {
+    if list.len() as u64 > LIMIT_MAX {
+        list.remove(0);
+    }
+    list.push(item);
 }

@@ -1,29 +1,42 @@
 //! Destroys copies and logs the destruction.
+//!
+//! An object under a legal hold is never destroyed, but a withdrawal still stops it from being served.
+//!
+//! The outdated editions of feeds are destroyed too. Their values are neither withdrawn nor suppressed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_network::Receipt;
-use cresset_protocol::ids::{Binding, HeaderDigest, HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{Binding, HeaderDigest, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{EraseCause, EraseShare, ErasedExtent, PublicShare};
 use cresset_protocol::log::slot::{LeafRef, SlotStatement};
 use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
-use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{NewLeaf, StoreError};
+use minicbor::{Decode, Encode};
 
 use super::order::LEAVES_PER_APPEND;
 use super::{Class, WithdrawalCase, Withdrawals};
+use crate::catalog::ownership::load_own_versions;
+use crate::catalog::superseded;
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::tables::{Table, leaf_name};
 
 /// How often deadlines are checked.
 const PERIOD: Duration = Duration::from_secs(60);
+
+/// The current edition, and the one that notifications compare it with.
+const NEWEST_KEPT: usize = 2;
+/// Each destruction flushes and compacts the database, so editions go in batches.
+const BATCH_MIN: usize = 4;
 
 /// The result of trying to destroy a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +124,20 @@ pub async fn destroy_when_due(service: Arc<Withdrawals>, job: Job<'_>) {
             Ok(Next::notice_or_deadline(deadline, service.log.confirmed_now(), PERIOD))
         })
         .await;
+}
+
+/// A legal hold on every version of an object.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct LegalHold {
+    #[n(0)]
+    pub uuid: ObjectUuid,
+    /// The law or order. The owner and the auditor read it.
+    #[n(1)]
+    pub ground: String,
+    /// When it was placed.
+    #[n(2)]
+    pub since: UnixSeconds,
 }
 
 impl Withdrawals {
@@ -396,4 +423,149 @@ impl Withdrawals {
 
         if update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
     }
+
+    pub fn find_legal_hold(&self, uuid: &ObjectUuid) -> Result<Option<LegalHold>, StoreError> {
+        Table::LegalHolds.open(&self.store).get_cbor(uuid)
+    }
+
+    pub fn list_legal_holds(&self) -> Result<Vec<LegalHold>, StoreError> {
+        Table::LegalHolds.open(&self.store).list_cbor("")
+    }
+
+    /// Places a hold on a stored object, or changes its ground.
+    pub fn place_hold(&self, uuid: ObjectUuid, ground: &str) -> Result<LegalHold, ServiceError> {
+        let ground = ground.trim();
+        if ground.is_empty() || ground.len() > REASON_BYTES_MAX {
+            return Err(ServiceError::usage_error(format!(
+                "a legal hold needs a ground of 1 to {REASON_BYTES_MAX} bytes"
+            )));
+        }
+
+        let _destroying = self.destroying.lock();
+        if self.store.catalog.object_records(&uuid)?.iter().all(|record| record.data_key.is_none()) {
+            let message = format!("this hub has no copy of object {}; it may have been destroyed", uuid.hyphenated());
+            return Err(ServiceError::not_found_with_message(message));
+        }
+
+        let hold = LegalHold { uuid, ground: ground.to_owned(), since: self.log.now() };
+        Table::LegalHolds.open(&self.store).commit_cbor(uuid, &hold)?;
+        self.due.notify_one();
+        Ok(hold)
+    }
+
+    /// Ends a hold. Copies that became due meanwhile are destroyed.
+    pub fn release_hold(&self, uuid: &ObjectUuid) -> Result<LegalHold, ServiceError> {
+        let hold = self.find_legal_hold(uuid)?.ok_or_else(|| {
+            ServiceError::not_found_with_message(format!("object {} has no legal hold", uuid.hyphenated()))
+                .with_hint("`cresset object legal-hold list` shows the holds")
+        })?;
+
+        Table::LegalHolds.open(&self.store).commit(uuid, None)?;
+        self.due.notify_one();
+        Ok(hold)
+    }
+
+    /// The current edition of each feed, with the hub that publishes it.
+    pub fn list_current_feed_editions(&self) -> Result<Vec<(ObjectRef, HubId)>, StoreError> {
+        Ok(self
+            .publisher
+            .catalog()
+            .list_feed_candidates()?
+            .into_iter()
+            .map(|record| (record.object, record.origin))
+            .collect())
+    }
+
+    /// The local editions before a version that were destroyed here as outdated. Other hubs may still hold them.
+    pub(super) fn list_pruned_editions(
+        &self,
+        feed: &ObjectUuid,
+        before: ObjectVersion,
+    ) -> Result<Vec<ObjectRecord>, StoreError> {
+        let catalog = self.publisher.catalog();
+        let Some(last) = catalog.last_pruned_version(feed)? else { return Ok(Vec::new()) };
+
+        let mut pruned = Vec::new();
+        for record in load_own_versions(catalog, feed)? {
+            let ObjectRef { version, log, index, .. } = record.object;
+            if version <= last
+                && version < before
+                && record.standing == ObjectStatus::Withdrawn
+                && WithdrawalCase::get(&self.store, &log, index)?.is_none()
+            {
+                pruned.push(record);
+            }
+        }
+        Ok(pruned)
+    }
+
+    /// Destroys a feed's outdated editions, unless it is under a legal hold or its hub may be compromised.
+    /// `select_needed` gets the times at which the editions were
+    /// stored, oldest edition first, and returns the positions of those that must stay.
+    pub fn prune_editions(
+        &self,
+        feed: &ObjectUuid,
+        select_needed: impl FnOnce(&[UnixSeconds]) -> Vec<usize>,
+    ) -> Result<(), ServiceError> {
+        if self.find_legal_hold(feed)?.is_some() {
+            return Ok(());
+        }
+
+        // An intruder's editions must not displace the last genuine one.
+        let copies = self.load_edition_copies(feed)?;
+        let snapshot = self.log.membership.snapshot();
+        if copies.iter().any(|copy| copy.origin != self.log.me && snapshot.may_be_compromised(&copy.origin)) {
+            return Ok(());
+        }
+
+        let outdated = select_outdated(&copies, select_needed);
+
+        // Each destruction compacts the database, so it waits for a batch.
+        if outdated.len() >= BATCH_MIN
+            && let Some(last) = outdated.last()
+        {
+            self.publisher.catalog().record_pruned_version(feed, last.object.version)?;
+            self.destroy_unless_held(&outdated, EraseCause::Retention)?;
+        }
+        Ok(())
+    }
+
+    /// The copies of a feed's editions that are neither lost nor withdrawn, oldest first.
+    fn load_edition_copies(&self, feed: &ObjectUuid) -> Result<Vec<ObjectRecord>, ServiceError> {
+        let catalog = self.publisher.catalog();
+        let mut copies = Vec::new();
+        for record in self.store.catalog.object_records(feed)? {
+            if record.is_content_lost() {
+                continue;
+            }
+
+            let is_kept = matches!(record.standing, ObjectStatus::Own | ObjectStatus::Admitted)
+                || superseded::is_hidden(&self.store, &record)?;
+            // Each version must have the tag itself, or a stolen key could destroy any object by adding tagged versions to it.
+            if is_kept && catalog.is_feed_edition(&record)? {
+                copies.push(record);
+            }
+        }
+        Ok(copies)
+    }
+}
+
+/// The copies of all editions but the newest ones and those that `select_needed` picks.
+fn select_outdated(
+    copies: &[ObjectRecord],
+    select_needed: impl FnOnce(&[UnixSeconds]) -> Vec<usize>,
+) -> Vec<ObjectRecord> {
+    // The origin has one copy of an edition for each release of it.
+    let editions = Vec::from_iter(copies.chunk_by(|one, other| one.object.version == other.object.version));
+    let stored_at: Vec<_> = editions.iter().filter_map(|edition| edition.last()).map(|copy| copy.stored).collect();
+    let needed = select_needed(&stored_at);
+
+    let older_count = editions.len().saturating_sub(NEWEST_KEPT);
+    let mut outdated = Vec::new();
+    for (position, edition) in editions.iter().enumerate().take(older_count) {
+        if !needed.contains(&position) {
+            outdated.extend_from_slice(edition);
+        }
+    }
+    outdated
 }

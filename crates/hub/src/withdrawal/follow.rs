@@ -2,21 +2,36 @@
 //! (`protocol-spec/13-withdrawal.md`, 13.1 and 13.2).
 //!
 //! A withdrawal is ignored if its target is in another hub's log, or if it comes after a fork.
+//!
+//! The withdrawal of a directly delivered object is a PRIVATE leaf, with a tag (binding) that recipients can compute.
+//!
+//! The local log may also withdraw a version that was never released to another hub. Its leaf is PRIVATE, with a
+//! binding that is derived from the commitment opening of the version's RELEASE. A backup that has the version also has
+//! that opening, so the leaf can be matched even if its own opening is lost.
 
 use std::collections::BTreeMap;
 
 use cresset_protocol::ids::{Binding, HeaderDigest, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::private::{ReleaseShare, WithdrawCode, WithdrawShare, withdrawal_binding};
 use cresset_protocol::log::slot::LeafRef;
 use cresset_protocol::membership::roster::HubEntry;
+use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::objects::ObjectRecord;
+use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 
-use super::{Class, Withdrawals, direct, unshared};
+use super::{Class, Withdrawals};
+use crate::catalog::{ChangeKind, Cursor, Follower, decode_strictest_marking};
 use crate::counted_lock::CountedLock;
-use crate::tables::{self, Table};
+use crate::tables::{self, Table, leaf_name};
 
 const LEAVES_PER_ROUND: u64 = 8_192;
+
+const FEED_PAGE: usize = 4_096;
+
+const OPENINGS_PER_READ: usize = 4_096;
 
 #[derive(Clone, Copy)]
 pub(super) struct LoggedWithdrawal {
@@ -151,12 +166,8 @@ impl Withdrawals {
         let is_own_log = origin.id == self.log.me;
         let private =
             leaves.clone().filter(|(_, leaf)| is_own_log && leaf.kind == LeafKind::Private && leaf.flags.urgent);
-        let own_targets = unshared::resolve_private_withdrawal_targets(
-            &self.store,
-            log,
-            private,
-            origin.logs.iter().map(|log| log.id),
-        )?;
+        let own_targets =
+            resolve_private_withdrawal_targets(&self.store, log, private, origin.logs.iter().map(|log| log.id))?;
 
         let mut found = Vec::new();
         for (index, leaf) in leaves {
@@ -257,14 +268,14 @@ impl Withdrawals {
         &self,
         origin: &HubEntry,
         leaf: &Leaf,
-        own_targets: &BTreeMap<Binding, unshared::WithdrawnLeaf>,
+        own_targets: &BTreeMap<Binding, WithdrawnLeaf>,
     ) -> Result<Option<LoggedWithdrawal>, StoreError> {
         let at = leaf.time.min(self.log.now());
         let target = match (leaf.kind, leaf.flags.withdraw) {
             (LeafKind::Withdraw, Some(class)) => self.find_public_withdrawal_target(origin, leaf, class)?,
             (LeafKind::Private, _) if leaf.flags.urgent => {
                 // It withdraws a direct view, or an own version that was never shared.
-                let target = match direct::find_withdrawn_view(&self.store, &leaf.binding)? {
+                let target = match find_withdrawn_view(&self.store, &leaf.binding)? {
                     Some((log, index, class)) => Some((log, index, class.0)),
                     None => own_targets.get(&leaf.binding).copied(),
                 };
@@ -285,7 +296,7 @@ impl Withdrawals {
         origin: &HubEntry,
         leaf: &Leaf,
         class: Class,
-    ) -> Result<Option<unshared::WithdrawnLeaf>, StoreError> {
+    ) -> Result<Option<WithdrawnLeaf>, StoreError> {
         for log in origin.logs.iter().rev().map(|log| log.id) {
             match self.store.logs.index_of(&log, &NodeHash(leaf.binding.0)) {
                 // Only PUBLISH leaves can be withdrawn: a key grant is shared by all objects of its audience.
@@ -305,5 +316,132 @@ impl Withdrawals {
 
     fn save_scan_position(&self, log: &LogId, size: u64) -> Result<(), StoreError> {
         Table::WithdrawalPositions.open(&self.store).set_number(log, size)
+    }
+
+    /// Indexes the withdrawal bindings of local and received direct views stored since the last call. Returns whether more remain.
+    fn index_direct_views(&self) -> Result<bool, StoreError> {
+        let catalog = self.publisher.catalog();
+        let mut views: Vec<(LogId, LeafIndex)> = Table::DirectViewsExpected.open(&self.store).list_cbor("")?;
+        let follower = Follower::in_table(catalog.clone(), Table::DirectViewPosition, "");
+        let after = follower.load_position()?.unwrap_or(Cursor::START);
+        let page = catalog.changes_after(after, FEED_PAGE).next_page()?;
+
+        // Only TLP:RED objects are delivered directly.
+        for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored && is_red(&change.record)) {
+            let record = &change.record;
+            if record.origin == self.log.me {
+                let direct = catalog.load_views_of_copy(record)?.into_iter().filter(|view| view.is_direct);
+                views.extend(direct.map(|view| (view.leaf.log, view.leaf.index)));
+            } else {
+                views.push((record.object.log, record.object.index));
+            }
+        }
+
+        self.index_bindings_and_rewind_scan(views)?;
+        if page.next != after {
+            follower.save_position(page.next)?;
+        }
+        Ok(page.more)
+    }
+
+    /// Stores, for each view and each class, the binding that its withdrawal would carry.
+    fn index_bindings_and_rewind_scan(&self, views: Vec<(LogId, LeafIndex)>) -> Result<(), StoreError> {
+        let mut update = WithdrawalBatch::default();
+        for (log, index) in views {
+            let Some(opening) = self.store.logs.opening(&log, index)? else { continue };
+            for class in Class::ALL {
+                let binding = withdrawal_binding(&opening.r, class);
+                update.cursors.push(Table::DirectBindings.cbor_row(binding, &(log, index, WithdrawCode(class))));
+            }
+            update.cursors.push(Table::DirectViewsExpected.removal(leaf_name(&log, index)));
+
+            // Rescan the log, because the withdrawal may have arrived before the delivery.
+            self.rewind_scan_to(&log, index)?;
+        }
+
+        if !update.cursors.is_empty() {
+            self.store.update(update)?;
+        }
+        Ok(())
+    }
+}
+
+/// Registers a direct view before it is stored, because a view held for review never appears in the change feed.
+pub(crate) fn register_direct_view(store: &Store, log: &LogId, index: LeafIndex) -> Result<(), StoreError> {
+    Table::DirectViewsExpected.open(store).set_cbor(leaf_name(log, index), &(log, index))
+}
+
+/// The view that a PRIVATE leaf withdraws, if this hub has it.
+fn find_withdrawn_view(
+    store: &Store,
+    binding: &Binding,
+) -> Result<Option<(LogId, LeafIndex, WithdrawCode)>, StoreError> {
+    Table::DirectBindings.open(store).get_cbor(binding)
+}
+
+fn is_red(record: &ObjectRecord) -> bool {
+    decode_strictest_marking(record).is_some_and(|marking| marking.tlp == Tlp::Red)
+}
+
+type WithdrawnLeaf = (LogId, LeafIndex, Class);
+
+/// Finds out what this hub's private log entries (`leaves`) withdraw. Such an entry shows only an opaque tag, its
+/// binding, by which the result is keyed. The target is named in its opening, a secret record stored beside it. If
+/// a restore has lost that, the target is searched for in this hub's current and earlier logs (`generations`).
+fn resolve_private_withdrawal_targets<'l>(
+    store: &Store,
+    log: &LogId,
+    leaves: impl Iterator<Item = (LeafIndex, &'l Leaf)>,
+    generations: impl Iterator<Item = LogId>,
+) -> Result<BTreeMap<Binding, WithdrawnLeaf>, StoreError> {
+    let mut found = BTreeMap::new();
+    let mut unopened = Vec::new();
+    for (index, leaf) in leaves {
+        let Some(opening) = store.logs.opening(log, index)? else {
+            unopened.push(leaf.binding);
+            continue;
+        };
+
+        // Not every private leaf is a withdrawal.
+        if let Ok(share) = WithdrawShare::decode(&opening.share) {
+            found.insert(leaf.binding, (share.target_log.unwrap_or(*log), share.target, share.reason.0));
+        }
+    }
+
+    // Drop targets that we do not have: a hub that was recovered without a backup may lack an earlier log.
+    found.retain(|_, (log, index, _)| store.logs.log_size(log).is_ok_and(|size| index.0 < size.0));
+
+    // A binding is derived from its target's opening, so the remaining targets can be found by trying those.
+    if !unopened.is_empty() {
+        unopened.sort_unstable();
+        for generation in generations {
+            match find_targets_by_binding(store, generation, &unopened) {
+                Err(StoreError::UnknownLog { .. }) => {}
+                targets => found.extend(targets?),
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Finds the never-shared versions that were withdrawn, by computing their possible bindings. `bindings` must be sorted.
+fn find_targets_by_binding(
+    store: &Store,
+    log: LogId,
+    bindings: &[Binding],
+) -> Result<Vec<(Binding, WithdrawnLeaf)>, StoreError> {
+    let mut found = Vec::new();
+    let mut from = LeafIndex(0);
+    loop {
+        let openings = store.logs.openings(&log, from, OPENINGS_PER_READ)?;
+        let Some((last, _)) = openings.last() else { return Ok(found) };
+        from = LeafIndex(last.0 + 1);
+
+        for (index, opening) in openings {
+            if ReleaseShare::decode(&opening.share).is_ok_and(|release| release.views == 0) {
+                let possible = Class::ALL.map(|class| (withdrawal_binding(&opening.r, class), (log, index, class)));
+                found.extend(possible.into_iter().filter(|(binding, _)| bindings.binary_search(binding).is_ok()));
+            }
+        }
     }
 }

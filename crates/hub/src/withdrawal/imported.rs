@@ -1,12 +1,18 @@
-//! Withdrawals of objects that came by transfer.
+//! Withdrawals in transfers: of objects that came by one, and of publications that left by one.
 //!
 //! A sender also withdraws versions that its policy hides temporarily, and may resend them. An imported version can therefore
 //! return after its withdrawal. The withdrawn copy is then dropped: it no longer affects what is served, but its case continues.
+//!
+//! A transfer may have lost the record of what it sent. A restored hub cannot recover an object that was withdrawn
+//! meanwhile, so it knows the withdrawn leaf but not the UUID.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
-use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
-use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_federation::{BlindWithdrawal, PublicationDigest};
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{Store, StoreError};
 
@@ -15,6 +21,7 @@ use super::order::Reimport;
 use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals};
 use crate::catalog::ownership::{load_accepted_versions, load_own_versions};
 use crate::error::ServiceError;
+use crate::log::records::find_entry;
 
 /// The requester recorded for withdrawals caused by a partner's transfer files.
 const BY_TRANSFER: &str = "a transfer";
@@ -61,6 +68,56 @@ impl Withdrawals {
         let reason = "some recipients of this version may not receive the newer one";
         let request = LocalWithdrawalRequest::new(*uuid, Class::Error, reason, BY_TRANSFER);
         self.withdraw_views(&request, &views, &[]).map(drop)
+    }
+
+    /// A counter that changes whenever a withdrawal is applied. It resets on restart.
+    pub fn revision(&self) -> u64 {
+        self.revision.load(Ordering::SeqCst)
+    }
+
+    /// Withdrawals since `withdrawn_since` of objects published by `published_until`, newest first. Skips tracked copies.
+    pub fn list_withdrawals_of_untracked_copies(
+        &self,
+        withdrawn_since: UnixSeconds,
+        published_until: UnixSeconds,
+        is_tracked: impl Fn(&ObjectRef) -> Result<bool, StoreError>,
+    ) -> Result<Vec<BlindWithdrawal>, StoreError> {
+        let mut cases = self.list_cases()?;
+        cases.retain(|case| case.since >= withdrawn_since);
+        cases.sort_by_key(|case| Reverse(case.since));
+
+        let mut withdrawals = Vec::new();
+        for case in cases {
+            if let Some(object) = &case.object
+                && is_tracked(object)?
+            {
+                continue;
+            }
+            if let Some(publication) = self.find_publication_digest(&case, published_until)? {
+                withdrawals.push(BlindWithdrawal { publication, class: case.class });
+            }
+        }
+        Ok(withdrawals)
+    }
+
+    fn find_publication_digest(
+        &self,
+        case: &WithdrawalCase,
+        until: UnixSeconds,
+    ) -> Result<Option<PublicationDigest>, StoreError> {
+        let Some(entry) = find_entry(&self.store, &case.log, case.index)? else { return Ok(None) };
+        let leaf = entry.leaf;
+        if leaf.time > until {
+            return Ok(None);
+        }
+
+        if case.origin != self.log.me {
+            return Ok(Some(PublicationDigest::from_leaf(&leaf.hash())));
+        }
+
+        // Skip dropped copies: a re-imported version has the same root and must not be withdrawn.
+        let copy = case.load_copy(&self.store)?.filter(|copy| copy.standing == ObjectStatus::Withdrawn);
+        Ok(copy.map(|copy| PublicationDigest::from_root(&copy.object_root)))
     }
 }
 

@@ -6,35 +6,19 @@
 //! Start reading at `order.rs` for the owner's side, and at `follow.rs` for that of the hubs that hold a copy.
 
 mod apply;
-mod blind;
 mod cascade;
 mod case;
-mod class;
-mod copies;
 mod destruction;
-mod direct;
-mod distrust;
-mod editions;
 mod follow;
 mod imported;
-mod input_changes;
-mod journaled;
-mod legal_hold;
-mod mass_limit;
 mod order;
-mod outdated;
-mod pending_supersessions;
 mod rebuilt;
-mod rebuilt_inputs;
 mod record;
 mod replay;
 mod supersessions;
-mod suppress;
 #[cfg(test)]
 pub(crate) mod tests;
 mod too_wide;
-mod undelivered;
-mod unshared;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -50,18 +34,18 @@ use crate::review::ReviewQueue;
 
 pub use cascade::run_cascade_loop;
 pub use case::{WithdrawalCase, is_withdrawn};
-pub use class::{CLASSES, Class, class_name, is_stronger_class, parse_class};
-pub use destruction::{DestructionOutcome, DestructionScope, destroy_when_due};
-pub(crate) use direct::register_direct_view;
+pub use cresset_protocol::log::leaf::WithdrawReason as Class;
+pub use destruction::{DestructionOutcome, DestructionScope, LegalHold, destroy_when_due};
+pub(crate) use follow::register_direct_view;
 pub(crate) use imported::drop_reimported_copies;
-pub(crate) use journaled::finish_unapplied_withdrawals;
-pub use legal_hold::LegalHold;
 pub use order::{LocalWithdrawalOutcome, LocalWithdrawalRequest};
-pub(crate) use pending_supersessions::run_supersession_logging_loop;
-pub use record::{ComplianceReport, ComplianceStatus, WithdrawalRecord};
-pub(crate) use replay::log_cut_off_withdrawals;
+pub use record::{ComplianceReport, ComplianceStatus, UndeliveredReason, UnnotifiedRecipient, WithdrawalRecord};
+pub(crate) use replay::{finish_unapplied_withdrawals, log_cut_off_withdrawals};
+pub(crate) use supersessions::run_supersession_logging_loop;
 pub use too_wide::run_overshare_withdrawal_loop;
-pub use undelivered::{UndeliveredReason, UnnotifiedRecipient};
+
+/// The names of the classes.
+pub const CLASSES: [&str; 4] = ["error", "personal-data", "source-protection", "legal-order"];
 
 /// Withdraws, hides and destroys objects. Every method blocks.
 pub struct Withdrawals {
@@ -122,4 +106,30 @@ impl Withdrawals {
             self.arrived.notify_one();
         }
     }
+}
+
+/// The name of a class in commands and responses.
+pub const fn class_name(class: Class) -> &'static str {
+    match class {
+        Class::Error => "error",
+        Class::PersonalData => "personal-data",
+        Class::SourceProtection => "source-protection",
+        Class::LegalOrder => "legal-order",
+    }
+}
+
+pub fn parse_class(name: &str) -> Result<Class, String> {
+    let class = Class::ALL.into_iter().find(|class| class_name(*class) == name);
+    class.ok_or_else(|| format!("unknown class of withdrawal; use one of {}", CLASSES.join(", ")))
+}
+
+/// Whether `second` is a stronger class than `first`. A repeated withdrawal has no effect unless it is stronger.
+pub fn is_stronger_class(second: Class, first: Class) -> bool {
+    let rank = |class| match class {
+        Class::Error => 0,
+        Class::LegalOrder => 1,
+        Class::SourceProtection => 2,
+        Class::PersonalData => 3,
+    };
+    rank(second) > rank(first)
 }

@@ -16,7 +16,7 @@
 //!
 //! # Invariants
 //! - The leaves are durable before a copy is hidden, so a crash or a restore is repaired from the log or the journal.
-//! - Above a daily limit (`mass_limit.rs`), copies are hidden, but their destruction waits for a person.
+//! - Above a daily limit (`apply.rs`), copies are hidden, but their destruction waits for a person.
 //! - Repeating a withdrawal logs nothing, unless its class is stronger.
 //! - Only this hub and its auditor can read the reason. A directly delivered (TLP:RED) view is withdrawn by a private leaf,
 //!   which only its recipients recognise.
@@ -37,11 +37,11 @@ use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::private::{WithdrawCode, WithdrawShare, withdrawal_binding};
 use cresset_protocol::suite::Suite;
 use cresset_provenance::log_writer::Lane;
-use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
-use cresset_provenance::{AppendResponse, NewLeaf, StoreError};
+use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::{AppendResponse, NewLeaf, ProcessedLeaf, StoreError};
 
 use super::follow::LoggedWithdrawal;
-use super::{Class, Withdrawals};
+use super::{Class, Withdrawals, is_withdrawn};
 use crate::activity::WriteAction;
 use crate::catalog::ownership::{load_accepted_versions, load_own_versions};
 use crate::catalog::views::ReleasedView;
@@ -403,6 +403,24 @@ impl Withdrawals {
 
         Ok(ServiceError::not_found_with_message(format!("this hub has not published object {id}"))
             .with_hint("`cresset list --from self` shows its objects"))
+    }
+
+    /// Allows a withdrawn object's content to be published again; `false` if it is not on the suppression list.
+    pub fn allow_republishing(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
+        self.publisher.suppressions().allow_object(uuid)
+    }
+
+    /// Stores a new copy of a received version, and returns whether it did.
+    pub(crate) fn store_unless_withdrawn(&self, copy: NewObject) -> Result<bool, StoreError> {
+        // Prevent a withdrawal from being applied between the check and the write.
+        let _following = self.following.lock();
+        let ObjectRef { log, index, .. } = copy.record.object;
+        if is_withdrawn(&self.store, &log, index)? {
+            return Ok(false);
+        }
+
+        self.store.receive(vec![ProcessedLeaf { object: Some(copy), ..ProcessedLeaf::nothing(log, index) }])?;
+        Ok(true)
     }
 }
 

@@ -2,25 +2,35 @@
 //!
 //! Those in the log are applied again. Those whose leaves were discarded are logged again: the register already has them, so neither
 //! the journal nor a repeated command would tell the other hubs.
+//!
+//! Local withdrawals are also recorded in the [journal](crate::state::journal). A restored hub can then hide the
+//! objects without contacting a peer, and log again any withdrawal that was lost before it was signed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_protocol::ids::{LeafIndex, LogId, UnixSeconds};
+use cresset_protocol::ids::{LeafIndex, LogId, ObjectUuid, UnixSeconds};
+use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::log::slot::LeafRef;
+use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
-use cresset_provenance::objects::ObjectStatus;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use data_encoding::HEXLOWER;
+use minicbor::{Decode, Encode};
 
-use super::follow::LoggedWithdrawal;
+use super::follow::{LoggedWithdrawal, load_scan_position};
 use super::order::{DestructionRule, LocalWithdrawalRequest};
-use super::{Class, WithdrawalRecord, Withdrawals};
+use super::{Class, WithdrawalRecord, Withdrawals, is_withdrawn};
 use crate::catalog::ownership::load_own_versions;
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::log::erasures::find_version_at_leaf;
 use crate::log::supersession::withdrawal_idempotency_key;
+use crate::tables::Table;
+
+const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 /// A request, as far as it can be reconstructed from the local log.
 struct ReplayedRequest {
@@ -72,7 +82,7 @@ impl Withdrawals {
     }
 
     /// Hides the local copies up to the newest version of these withdrawn per-recipient views.
-    pub(super) fn hide_covered_copies(
+    fn hide_covered_copies(
         &self,
         request: &LocalWithdrawalRequest,
         views: &[ReleasedView],
@@ -146,12 +156,188 @@ impl Withdrawals {
             Err(error) => Err(error),
         }
     }
-}
 
-const RETRY_PERIOD: Duration = Duration::from_secs(2);
+    /// Stores a request whose leaves are durable, and returns its row name.
+    pub(super) fn journal_request(
+        &self,
+        request: &LocalWithdrawalRequest,
+        views: &[ReleasedView],
+        own: &[ObjectRecord],
+    ) -> Result<String, StoreError> {
+        let LocalWithdrawalRequest { uuid, class, reason, by } = request.clone();
+        let class = WithdrawCode(class);
+        let name = HEXLOWER.encode(&domain::WITHDRAW.digest(&[b"order", &codec::encode(&(class, views))]));
+
+        let copies = own.iter().map(|record| record.object).collect();
+        let stored = JournaledWithdrawal { uuid, class, reason, by, at: self.log.now(), views: views.to_vec(), copies };
+        Table::WithdrawalRequests.open(&self.store).set_cbor(&name, &stored)?;
+        Ok(name)
+    }
+
+    pub(super) fn mark_applied(&self, name: &str) -> Result<(), StoreError> {
+        Table::AppliedRequests.open(&self.store).set(name, &[])
+    }
+
+    /// Hides the copies covered by requests that a restore or crash left unapplied, and returns those requests' row names.
+    pub(crate) fn hide_copies_of_unapplied_requests(&self) -> Result<Vec<String>, StoreError> {
+        let names = self.list_unapplied_requests()?;
+        // A hub must start on a full disk. A background job tries again.
+        for error in names.iter().filter_map(|name| self.load_request_and_hide_copies(name).err()) {
+            tracing::error!(%error, "a withdrawal from the journal cannot be applied yet");
+        }
+        Ok(names)
+    }
+
+    fn list_unapplied_requests(&self) -> Result<Vec<String>, StoreError> {
+        let applied = Table::AppliedRequests.open(&self.store).list_names("")?;
+        let mut names = Table::WithdrawalRequests.open(&self.store).list_names("")?;
+        names.retain(|name| applied.binary_search(name).is_err());
+        Ok(names)
+    }
+
+    /// Completes the requests that have waited for an opening. The caller has followed the local log to its end.
+    pub(super) fn complete_waiting_requests(&self) -> Result<(), ServiceError> {
+        self.list_unapplied_requests()?.iter().try_for_each(|name| self.complete_journaled_withdrawal(name))
+    }
+
+    /// Applies the requests that name one of these copies, which were missing when the journal was replayed.
+    pub(super) fn apply_journaled_requests_to(&self, copies: &BTreeSet<ObjectRef>) -> Result<(), StoreError> {
+        for name in Table::WithdrawalRequests.open(&self.store).list_names("")? {
+            let stored = Table::WithdrawalRequests.open(&self.store).get_cbor::<JournaledWithdrawal>(&name)?;
+            if stored.is_some_and(|stored| stored.copies.iter().any(|copy| copies.contains(copy))) {
+                self.load_request_and_hide_copies(&name)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn load_request_and_hide_copies(&self, name: &str) -> Result<Option<JournaledWithdrawal>, StoreError> {
+        let Some(stored) = Table::WithdrawalRequests.open(&self.store).get_cbor::<JournaledWithdrawal>(name)? else {
+            return Ok(None);
+        };
+
+        if stored.copies.is_empty() {
+            self.hide_covered_copies(&stored.to_request(), &stored.views, stored.at)?;
+        } else {
+            let mut records = self.store.catalog.object_records(&stored.uuid)?;
+            records.retain(|record| stored.copies.contains(&record.object));
+            self.hide_own_copies(&records, stored.class.0, stored.at, DestructionRule::ByClass)?;
+        }
+        Ok(Some(stored))
+    }
+
+    pub(super) fn has_scanned_own_log(&self) -> Result<bool, StoreError> {
+        let log = &self.log.id;
+        Ok(self.log.writer.status().gate_open
+            && load_scan_position(&self.store, log)? >= self.store.logs.log_size(log)?.0)
+    }
+
+    /// Appends any of a request's leaves that are missing from the recovered log, and adds it to the withdrawal register.
+    fn complete_journaled_withdrawal(&self, name: &str) -> Result<(), ServiceError> {
+        let _ordering = self.ordering.read();
+        let Some(journaled) = self.load_request_and_hide_copies(name)? else { return Ok(()) };
+        let request = journaled.to_request();
+
+        let mut views = self.exclude_withdrawn_views(&request, journaled.views)?;
+        // Skip views whose log entries were lost unsigned in the restore; other entries may now have their indexes.
+        views.retain(|ReleasedView { leaf, .. }| {
+            self.store.logs.entry(&leaf.log, leaf.index).is_ok_and(|entry| entry.leaf.hash() == leaf.leaf)
+        });
+
+        let withdrawn = self.log_missing_withdrawal_leaves(&request, &views)?;
+        self.record_withdrawal_and_delete_envelopes(&request, &withdrawn, journaled.at)?;
+
+        // A request with skipped views stays unapplied, so that it is tried again.
+        if withdrawn.len() < views.len() {
+            tracing::warn!(
+                "a withdrawal from the journal needs a private opening that is lost; run `cresset hub recover`"
+            );
+            return Ok(());
+        }
+        Ok(self.mark_applied(name)?)
+    }
+
+    /// Logs the withdrawal of those views that lack one, as far as possible. Returns all that are withdrawn now.
+    fn log_missing_withdrawal_leaves(
+        &self,
+        request: &LocalWithdrawalRequest,
+        views: &[ReleasedView],
+    ) -> Result<Vec<ReleasedView>, ServiceError> {
+        let mut unlogged = Vec::new();
+        let mut withdrawn = Vec::new();
+        for view in views {
+            let LeafRef { log, index, .. } = view.leaf;
+            // The leaf for a direct view derives from its opening, so the request waits until that is recovered.
+            if view.is_direct && self.store.logs.opening(&log, index)?.is_none() {
+                continue;
+            }
+
+            // If this hub no longer has the view, a logged withdrawal creates a case but no register entry.
+            if view.is_direct || !is_withdrawn(&self.store, &log, index)? {
+                unlogged.push(view.clone());
+            }
+            withdrawn.push(view.clone());
+        }
+
+        self.log_withdrawal(request, &unlogged)?;
+        Ok(withdrawn)
+    }
+}
 
 /// Returns once the current log has each such withdrawal.
 pub(crate) async fn log_cut_off_withdrawals(service: Arc<Withdrawals>, job: Job<'_>) {
     let retry = Next::After(RETRY_PERIOD);
     job.run(retry, || Ok(if service.try_log_cut_off_withdrawals()? { Next::Done } else { retry })).await;
+}
+
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct JournaledWithdrawal {
+    #[n(0)]
+    uuid: ObjectUuid,
+    #[n(1)]
+    class: WithdrawCode,
+    #[n(2)]
+    reason: String,
+    #[n(3)]
+    by: String,
+    #[n(4)]
+    at: UnixSeconds,
+    #[n(5)]
+    views: Vec<ReleasedView>,
+    /// The local copies to hide; empty if a later version replaces them.
+    #[n(6)]
+    copies: Vec<ObjectRef>,
+}
+
+impl JournaledWithdrawal {
+    fn to_request(&self) -> LocalWithdrawalRequest {
+        LocalWithdrawalRequest::new(self.uuid, self.class.0, &self.reason, &self.by)
+    }
+}
+
+/// Completes the requests that [`Withdrawals::hide_copies_of_unapplied_requests`] returned, once the local log is up to date.
+pub(crate) async fn finish_unapplied_withdrawals(service: Arc<Withdrawals>, mut names: Vec<String>, mut job: Job<'_>) {
+    if names.is_empty() {
+        return;
+    }
+
+    let retry = Next::After(RETRY_PERIOD);
+    job.wait(retry).await;
+    job.run(retry, || {
+        if !service.has_scanned_own_log()? {
+            return Ok(retry);
+        }
+
+        // One that fails does not hold up the others.
+        let mut outcome = Ok(Next::Done);
+        for name in std::mem::take(&mut names) {
+            if let Err(error) = service.complete_journaled_withdrawal(&name) {
+                names.push(name);
+                outcome = Err(error);
+            }
+        }
+        outcome
+    })
+    .await;
 }

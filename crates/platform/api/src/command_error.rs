@@ -1,4 +1,4 @@
-//! Command errors, with their hints and exit codes.
+//! Command errors, with their hints and the exit codes of all programs (`docs/reference/exit-codes.md`).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,9 @@ use thiserror::Error;
 
 use crate::client::ClientError;
 use crate::error::ErrorCode;
-use crate::exit_code::ExitCode;
+
+/// Maximum size of a file of test cases.
+pub const CASE_FILE_BYTES_MAX: usize = 1 << 20;
 
 /// A command failed.
 #[derive(Debug, Error)]
@@ -201,7 +203,38 @@ pub enum CaseSyntaxError {
     },
 }
 
-/// Maximum size of a file of test cases.
-pub const CASE_FILE_BYTES_MAX: usize = 1 << 20;
-
 pub type CommandResult = Result<ExitCode, CommandError>;
+
+/// The exit code of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum ExitCode {
+    /// Done.
+    Ok = 0,
+    /// Failed.
+    Failure = 1,
+    /// Wrong use of the command line.
+    Usage = 2,
+    /// Stored durably, but it waits or is not signed yet.
+    Pending = 3,
+    /// Kept at this hub: no other gets it.
+    NothingReleased = 4,
+    /// The requested item does not exist.
+    NotFound = 5,
+    /// Try again later.
+    Busy = 6,
+    /// A problem with the token or its PIN.
+    Token = 7,
+    /// The daemon does not answer.
+    Unreachable = 8,
+    /// A verification failed.
+    Integrity = 9,
+    /// The token rejected the PIN, or may have. Do not retry automatically. EX_NOPERM of sysexits.h.
+    PinRefused = 77,
+}
+
+impl From<ExitCode> for std::process::ExitCode {
+    fn from(code: ExitCode) -> Self {
+        Self::from(code as u8)
+    }
+}

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 
 use cresset_hub::inputs::{DerivationInputs, INPUT_LIST_BYTES_MAX};
 
-use crate::command_error::CommandError;
-use crate::files;
+use crate::{CommandError, files};
 
 const LIST_SUFFIX: &str = ".inputs";
 const HINT: &str = "write each input as UUID or UUID@VERSION, one per line";

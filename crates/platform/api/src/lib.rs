@@ -11,7 +11,6 @@ pub mod caller;
 pub mod client;
 pub mod command_error;
 pub mod error;
-pub mod exit_code;
 pub mod files;
 
 pub mod inputs;
@@ -21,12 +20,10 @@ pub mod output;
 pub mod plans;
 pub mod publish;
 pub mod reading;
-mod recording;
 pub mod routes;
 
-pub use self::command_error::{CommandError, CommandResult};
+pub use self::command_error::{CommandError, CommandResult, ExitCode};
 pub use self::error::ApiError;
-pub use self::exit_code::ExitCode;
 pub use self::operation::Operation;
 pub use self::output::Output;
 pub use self::output::table::Table;

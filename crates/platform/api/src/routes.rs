@@ -1,12 +1,17 @@
 //! Serves [operations](Operation): reads and limits each request, and attributes it to its Unix user.
+//!
+//! A call that changes something is recorded as an order, unless its handler has recorded a better text.
+
+#[cfg(test)]
+mod tests;
 
 use std::path::PathBuf;
-
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Path, Query, Request as HttpRequest};
 use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
@@ -14,9 +19,11 @@ use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::activity::{ActivityLog, Requester, Subject, UNKNOWN_USER};
 use cresset_hub::error::ServiceError;
 use cresset_hub::startup::HubServices;
+use cresset_protocol::log::events::ActionKind;
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::caller::Caller;
@@ -24,7 +31,6 @@ use crate::error::{ApiError, ErrorCode};
 use crate::operation::{Operation, Route, Shape};
 use crate::orders::OperatorActionLog;
 use crate::plans::PlanApprovalService;
-use crate::recording::PendingOrder;
 
 /// Maximum number of concurrent uploads. Each is held in memory, and may be as large as the object limit.
 const UPLOADS_CONCURRENT_MAX: usize = 4;
@@ -57,6 +63,7 @@ pub struct Call {
 }
 
 type Answer = BoxFuture<'static, Result<HttpResponse, ApiError>>;
+
 /// Takes a call and its JSON body. It hides the operation's types, so that the code below it is compiled once.
 type Handler = Arc<dyn Fn(Call, &[u8]) -> Result<Answer, ApiError> + Send + Sync>;
 
@@ -214,5 +221,61 @@ pub async fn run_blocking<T: Send + 'static>(
     cresset_tasks::spawn_blocking(work).await.map_err(|_| ServiceError::internal("the task ended unexpectedly"))?
 }
 
-#[cfg(test)]
-mod tests;
+/// Records an order when it is dropped, so that a client cannot avoid the record by disconnecting.
+struct PendingOrder {
+    activity: Arc<ActivityLog>,
+    requester: Arc<Requester>,
+    user: u32,
+    kind: ActionKind,
+    text: String,
+    /// `None` if the client has disconnected. The work may still go on.
+    status: Option<StatusCode>,
+}
+
+impl PendingOrder {
+    /// `None` if the call changes nothing.
+    fn begin(
+        activity: &Arc<ActivityLog>,
+        requester: &Arc<Requester>,
+        user: u32,
+        route: &Route,
+        uri: &Uri,
+        json: &[u8],
+    ) -> Option<Self> {
+        let kind = route.recorded_as?;
+        if route.obeys_dry_run && uri.query().unwrap_or_default().split('&').any(|pair| pair == "dry_run=true") {
+            return None;
+        }
+
+        let mut text = uri.path().trim_start_matches("/v1/").replace('/', " ");
+        if let Some(member) = route.target_member {
+            let request: Value = serde_json::from_slice(json).unwrap_or_default();
+            text = format!("{text} {}", request.get(member).and_then(Value::as_str).unwrap_or_default());
+        }
+        Some(Self { activity: activity.clone(), requester: requester.clone(), user, kind, text, status: None })
+    }
+
+    fn finish(mut self, status: StatusCode) {
+        self.status = Some(status);
+    }
+}
+
+impl Drop for PendingOrder {
+    fn drop(&mut self) {
+        if self.requester.has_order() {
+            return;
+        }
+
+        // Auditors must not count a backup that was not made, but an unfinished export may have handed out data.
+        let unfinished_kind = if self.kind == ActionKind::Export { self.kind } else { ActionKind::OtherChange };
+        let written = self.requester.first_written();
+        let (kind, note) = match self.status {
+            Some(status) if status.is_success() => (self.kind, ""),
+            Some(status) if status.is_client_error() && written.is_none() => return,
+            Some(_) => (unfinished_kind, " (failed)"),
+            None => (unfinished_kind, " (outcome unknown)"),
+        };
+        let object = written.map(|uuid| format!(" {}", uuid.hyphenated())).unwrap_or_default();
+        self.activity.record_order(kind, self.user, format!("{}{object}{note}", self.text));
+    }
+}

@@ -39,7 +39,7 @@ impl BoundedBuffer {
     }
 
     /// Bytes written so far.
-    pub fn bytes_written(&self) -> usize {
+    fn bytes_written(&self) -> usize {
         self.text.len()
     }
 

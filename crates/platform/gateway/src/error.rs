@@ -1,5 +1,6 @@
 //! Error responses: a JSON object with the same fields for every route and status, unless a gateway has an [`ErrorFormat`].
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use axum::Json;
@@ -95,7 +96,7 @@ impl HttpError {
     }
 
     /// A server-side error. The cause is logged for the operator; the client gets only a generic message.
-    fn log_and_mask_cause(status: StatusCode, cause: &dyn std::fmt::Display) -> Self {
+    fn log_and_mask_cause(status: StatusCode, cause: &dyn Display) -> Self {
         tracing::error!(status = status.as_u16(), error = %cause, "an HTTPS request failed");
         Self::new(status, SERVER_FAULT)
     }
@@ -109,7 +110,7 @@ impl HttpError {
     }
 
     /// Status 500. The cause is logged, and not sent to the client.
-    pub fn internal(cause: &dyn std::fmt::Display) -> Self {
+    pub fn internal(cause: &dyn Display) -> Self {
         Self::log_and_mask_cause(StatusCode::INTERNAL_SERVER_ERROR, cause)
     }
 

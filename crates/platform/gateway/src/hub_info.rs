@@ -6,7 +6,7 @@ use cresset_hub::activity::ActivityLog;
 use cresset_hub::jobs::{Job, JobFailures};
 use cresset_hub::log::LocalLog;
 use cresset_hub::membership::{Membership, MembershipSnapshot};
-use cresset_hub::state::confirmed_clock::ConfirmedClock;
+use cresset_hub::state::clock::ConfirmedClock;
 use cresset_network::transport::Clock;
 use cresset_protocol::ids::{HubId, UnixSeconds};
 

@@ -22,12 +22,10 @@ use crate::auth::{
 };
 use crate::body::drain_unread_request_body;
 use crate::error::{ErrorFormats, HttpError, render_errors};
-use crate::feature::HubFeature;
 use crate::limits::enforce_handler_timeout;
 use crate::oidc::TokenVerifier;
-use crate::openapi;
 use crate::routes::{self, BuiltInRouteState};
-use crate::services::GatewayContext;
+use crate::{GatewayContext, HubFeature, openapi};
 
 /// Longest time until a response begins.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);

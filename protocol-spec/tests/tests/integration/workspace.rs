@@ -217,7 +217,7 @@ fn no_feature_names_the_store_or_the_catalog() {
 fn rows_are_reached_only_through_tables() {
     let pattern = r"(\bcursors|^ +)\.(cursor[(_]|cursors_from|number\(|(set|remove|change)_cursor)";
     // Besides the store and the table type: what works through all declared tables by their keys.
-    let exempt = ["provenance", "hub/src/tables", "hub/src/state/journal/mod.rs", "hub/src/subject/tables.rs"];
+    let exempt = ["provenance", "hub/src/tables", "hub/src/state/journal/mod.rs", "hub/src/subject/find.rs"];
     let mut grep = Command::new("git");
     grep.args(["grep", "-nE", pattern, "--", "crates/*.rs", "node/src/*.rs", ":!*tests*", ":!*fixture*"]);
     let output = grep.args(exempt.map(|path| format!(":!crates/{path}"))).current_dir(workspace()).output().unwrap();

@@ -4,10 +4,9 @@ use std::path::Path;
 
 use cresset_crypto::Verifier;
 use cresset_hub::catalog::unreadable;
-use cresset_hub::state::confirmed_clock::load_confirmed_time;
-use cresset_hub::state::data_dir::{DataDir, DataDirError};
+use cresset_hub::state::clock::load_confirmed_time;
+use cresset_hub::state::data_dir::{DataDir, DataDirError, is_state_file};
 use cresset_hub::state::escrow::EscrowSeal;
-use cresset_hub::state::file_names::is_state_file;
 use cresset_hub::state::folder::StateDirectory;
 use cresset_hub::state::journal;
 use cresset_hub::suppression::{copy_to_backups, count_entries_in_backups};

@@ -28,7 +28,7 @@ use cresset_hub::history::HistoryService;
 use cresset_hub::ingest::IngestService;
 use cresset_hub::jobs::FailingJob;
 use cresset_hub::lifecycle::LifecycleService;
-use cresset_hub::log::{LocalLog, opening_backup};
+use cresset_hub::log::{LocalLog, openings};
 use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
 use cresset_hub::missed::MissedUpdateService;
 use cresset_hub::policy::PolicyService;
@@ -282,7 +282,7 @@ impl StatusService {
             size: self.store.logs.log_size(&self.log.id)?.0,
             signed_size: writer.signed.map_or(0, |head| head.size.0),
             gate: cresset_hub::log::status::current_signing_status(&self.log),
-            backed_up: opening_backup::backed_up_size(&self.log)?.0,
+            backed_up: openings::backed_up_size(&self.log)?.0,
             peers,
 
             // Stored data, and what is damaged or not yet indexed.

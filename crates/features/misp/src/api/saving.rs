@@ -13,7 +13,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::PublishDocument;
 use cresset_hub::publish::response::{PublishResponse, PublishedObject};
-use cresset_hub::review::quality::report::QualityFindings;
+use cresset_hub::review::quality::QualityFindings;
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
 use cresset_interop::misp::served::{EventName, Fields, ServedEvent};

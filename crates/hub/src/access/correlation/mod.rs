@@ -3,7 +3,6 @@
 //! Indicators relate most strongly, unless they are benign or common. Then come the actors, campaigns and malware that both objects
 //! are about, and then vulnerabilities and file names. Techniques only break ties. Citations and catalogues relate nothing.
 
-mod fingerprint;
 mod holders;
 
 use std::cmp::{Ordering, Reverse};
@@ -16,8 +15,7 @@ use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::StoreError;
 
-use self::fingerprint::{FeatureFingerprint, FeatureKey, FeatureSelection};
-use self::holders::{FeatureHolder, FeatureHolders, NameHolders};
+use self::holders::{FeatureFingerprint, FeatureHolder, FeatureHolders, FeatureKey, FeatureSelection, NameHolders};
 use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::list::VisibleObject;
@@ -25,8 +23,7 @@ use super::open::AuthorisedView;
 use super::reader::Reader;
 use super::times::ObjectTimes;
 
-pub use self::fingerprint::{FEATURES_MAX, ObjectNames};
-pub use self::holders::{COMMON_ABOVE, EntityTerms, NameMatch};
+pub use self::holders::{COMMON_ABOVE, EntityTerms, FEATURES_MAX, NameMatch, ObjectNames};
 
 /// Maximum number of related objects returned.
 pub const RELATED_MAX: usize = 20;

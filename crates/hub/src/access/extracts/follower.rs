@@ -13,9 +13,9 @@ use cresset_provenance::catalog::{ExtractBytes, ExtractId};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_tasks::block_in_place;
 
-use super::definition::Extractor;
-use super::rows::EncodedRows;
-use super::stored::{ExtractHeader, LoadedExtract, PATCHED_BYTES_MIN, ROW_BYTES_MAX, classes_digest};
+use super::definition::{
+    EncodedRows, ExtractHeader, Extractor, LoadedExtract, PATCHED_BYTES_MIN, ROW_BYTES_MAX, classes_digest,
+};
 use crate::access::grant::ReadGrant;
 use crate::access::handle::ObjectHandle;
 use crate::access::service::AccessService;

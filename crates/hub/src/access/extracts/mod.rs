@@ -8,13 +8,8 @@
 mod definition;
 mod follower;
 mod read;
-mod rows;
-mod scan;
-mod stored;
 
-pub use definition::{Extract, ExtractKind, Extractor};
-pub use read::Extracted;
-pub use rows::RowWriter;
-pub use scan::ScannedObject;
 #[cfg(test)]
-pub(crate) use stored::load_decryptable_layer_rows;
+pub(crate) use definition::load_decryptable_layer_rows;
+pub use definition::{Extract, ExtractKind, Extractor, RowWriter};
+pub use read::{Extracted, ScannedObject};

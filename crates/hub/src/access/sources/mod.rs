@@ -17,9 +17,8 @@ use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
-use super::cache::Memo;
 use super::grant::ReadGrant;
-use super::handle::ObjectHandle;
+use super::handle::{Memo, ObjectHandle};
 use super::list::VisibleObject;
 use super::reader::Reader;
 use super::service::AccessService;

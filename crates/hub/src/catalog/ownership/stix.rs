@@ -239,9 +239,9 @@ impl StixComparison<'_> {
 const HOLDERS_MAX: usize = 256;
 
 struct OwnedVersions {
-    pub(super) owner: Owner,
+    owner: Owner,
     /// Oldest first.
-    pub(super) versions: Vec<ObjectRecord>,
+    versions: Vec<ObjectRecord>,
 }
 
 /// Resolves owners and caches the results, so use one instance per request. It discloses no content.

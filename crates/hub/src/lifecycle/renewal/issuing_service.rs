@@ -24,7 +24,7 @@ use crate::config::{HubConfig, HubNetworkConfig};
 use crate::jobs::{Job, Next, Wake};
 use crate::lifecycle::LifecycleService;
 use crate::membership::MembershipError;
-use crate::membership::portions::take_message;
+use crate::membership::long_file::take_message;
 use crate::membership::revocation::{self, RevocationError};
 use crate::state::data_dir::DataDirError;
 

@@ -6,7 +6,6 @@
 pub mod certificate;
 pub mod connection_keys;
 pub mod desk_client;
-mod epoch;
 mod error;
 mod expired_keys;
 pub(crate) mod issuing_service;
@@ -76,7 +75,7 @@ fn log_and_retire_keys(
         return Ok(());
     }
 
-    let logged = epoch::log_key_changes(lifecycle, snapshot);
+    let logged = listing::log_key_changes(lifecycle, snapshot);
     let destroyed = cleaner.destroy_expired_keys(lifecycle, snapshot);
     logged.and(destroyed)
 }

@@ -86,7 +86,8 @@ fn an_edited_summary_is_found() {
     folder.write("chain.cbor", &codec::encode_map_entries(&fields)).unwrap();
 
     let chain = scene.data_dir.load_roster_chain(NOW, &Verifier).unwrap();
-    for outcome in [scene.data_dir.verify_roster_archive(&chain), history::verify_group_grants(&chain, &scene.data_dir)]
+    for outcome in
+        [scene.data_dir.verify_roster_archive(&chain), snapshot::verify_group_grants(&chain, &scene.data_dir)]
     {
         assert!(matches!(outcome, Err(DataDirError::Chain(ChainError::Archive(RosterVersion(4))))));
     }

@@ -24,7 +24,7 @@ use crate::publish::release::dispatch::{self, PublishMode, ReleaseRequest};
 use crate::publish::release::report::{describe_held_publish, describe_planned_object};
 use crate::publish::request::PublishQuery;
 use crate::publish::response::PublishResponse;
-use crate::publish::versions::followers::find_followers;
+use crate::publish::versions::history::find_followers;
 use crate::publish::{PlannedPublish, PublishError, Publisher, check_quality, derived};
 
 /// Maximum distance in the log from a RELEASE entry to its per-recipient views: each hub has at most one view and one key grant.

@@ -1,4 +1,8 @@
 //! Builds an object's log leaves: the decision record, then each view's envelope and commitment, with a key grant per new audience.
+//!
+//! The audit part of the RELEASE names the version's owner and inputs, so that a restored hub gets them back. The owner
+//! is masked, because auditors read that part. The views do not suffice for the inputs: they name only those that all
+//! their recipients have.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -11,7 +15,7 @@ use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_policy::plan::{DeliveryMode, PlannedView};
 use cresset_protocol::envelope::RelayScope;
 use cresset_protocol::hash::sha256;
-use cresset_protocol::ids::{Binding, HubId, LeafIndex};
+use cresset_protocol::ids::{Binding, HubId, LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_protocol::limits::{RELEASE_AUDIT_BYTES_MAX, SHARE_BYTES_MAX};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::leaf::LeafKind;
@@ -26,19 +30,25 @@ use cresset_provenance::chunks::BaseUnits;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{NewLeaf, NewPayload, SpooledBytes, StoreError};
+use minicbor::Decode;
 
-use super::audit_part;
-use super::patches::{build_patch, preload_previous_version};
-use super::view_source::{OutgoingView, ViewSource, build_view_source};
+use super::patches::{OutgoingView, ViewSource, build_patch, build_view_source, preload_previous_version};
+use crate::catalog::lineage::LineageSource;
+use crate::catalog::ownership::{Claimant, Owner};
 use crate::catalog::{BaseVersion, ObjectIdentity, ObjectIndexData, stored_view};
 use crate::log::audiences::{encryption_keys_of_hubs, roster_key_context};
-use crate::log::records::{LeafMaker, build_blinded_record};
+use crate::log::records::{LeafMaker, build_blinded_record, find_entry};
 use crate::membership::MembershipSnapshot;
 use crate::parallel;
 use crate::publish::derived::{encode_share_with_parents, select_parents_per_view};
-use crate::publish::limits::DELIVERY_BYTES_MAX;
+use crate::publish::error::DELIVERY_BYTES_MAX;
 use crate::publish::supersede::notices::{SupersessionNotice, notice_idempotency_key};
 use crate::publish::{PlannedPublish, PublishError, PublishedViewLeaf, Publisher};
+
+const OWNER_KEY: u32 = 1009;
+const INPUTS_KEY: u32 = 1010;
+/// Above the size of an encoded [`ParentRef`], and that of the key with the head of the list.
+const ITEM_BYTES_MAX: usize = 72;
 
 /// The leaves of one object, ready for one append.
 #[derive(Default)]
@@ -47,12 +57,12 @@ pub(in crate::publish) struct ObjectLeaves {
     pub(in crate::publish) leaves: Vec<NewLeaf>,
     pub(in crate::publish) views: Vec<PublishedViewLeaf>,
     /// Audience keys that these leaves grant.
-    pub(in crate::publish) granted: Vec<Arc<AudienceKey>>,
+    pub(super) granted: Vec<Arc<AudienceKey>>,
 }
 
 impl ObjectLeaves {
     /// Total size of the envelopes and local copies awaiting the append.
-    pub(in crate::publish) fn total_bytes(&self) -> u64 {
+    pub(super) fn total_bytes(&self) -> u64 {
         let leaf_bytes = |leaf: &NewLeaf| {
             leaf.envelope.as_ref().map_or(0, SpooledBytes::len)
                 + leaf.object.as_ref().map_or(0, |object| object.payload.len())
@@ -61,7 +71,7 @@ impl ObjectLeaves {
     }
 
     /// Discards the new audience keys after a failure. Their grants never reach the log, and must not count against the hourly limit.
-    pub(in crate::publish) fn forget_granted_keys(&self, service: &Publisher) {
+    pub(super) fn forget_granted_keys(&self, service: &Publisher) {
         for key in &self.granted {
             service.log.audiences.discard_unlogged_key(key);
         }
@@ -71,7 +81,7 @@ impl ObjectLeaves {
 /// Builds the log entries (leaves) that publish one object, without logging them yet: a RELEASE entry with the
 /// decision on who gets what, and an encrypted view of the object for each group of recipients. This hub's own copy
 /// is attached. `has_versions` is true if the store already knows the UUID.
-pub(in crate::publish) fn build_object_leaves(
+pub(super) fn build_object_leaves(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
@@ -115,7 +125,7 @@ pub(in crate::publish) fn build_object_leaves(
 }
 
 /// Adds the leaves of a supersession notice. No local copy is stored, because this hub serves the real version.
-pub(in crate::publish) fn add_notice_leaves(
+pub(super) fn add_notice_leaves(
     service: &Publisher,
     snapshot: &MembershipSnapshot,
     maker: &LeafMaker<'_>,
@@ -308,8 +318,8 @@ fn encode_release_audit(service: &Publisher, planned: &PlannedPublish) -> Result
     if let Some((history, _)) = planned.history.as_deref() {
         history.add_to_table(&mut audit)?;
     } else {
-        audit_part::append_owner_to_table(service, planned, &mut audit)?;
-        audit_part::append_inputs_to_table(service, planned, &mut audit)?;
+        append_owner_to_table(service, planned, &mut audit)?;
+        append_inputs_to_table(service, planned, &mut audit)?;
     }
     Ok(audit)
 }
@@ -397,4 +407,107 @@ pub(in crate::publish) fn derive_publish_key(object: &CtiObject, view: &PlannedV
     hubs.iter().for_each(|hub| bytes.extend_from_slice(&hub.0));
     bytes.extend_from_slice(&object.native_digest);
     PublishKey(domain::NATIVE.digest(&[b"publish", &bytes]))
+}
+
+#[derive(Decode)]
+#[cbor(map)]
+struct Extensions {
+    #[n(1009)]
+    owner: Option<ObjectUuid>,
+    #[n(1010)]
+    inputs: Option<Vec<ParentRef>>,
+}
+
+/// Adds the leaves of a plan's inputs to its encoded decision table, as far as they fit. This extension must be the last.
+fn append_inputs_to_table(
+    service: &Publisher,
+    planned: &PlannedPublish,
+    table: &mut Vec<u8>,
+) -> Result<(), StoreError> {
+    let Some(sources) = planned.derivation.sources() else { return Ok(()) };
+    let leaves_max = RELEASE_AUDIT_BYTES_MAX.saturating_sub(table.len() + ITEM_BYTES_MAX) / ITEM_BYTES_MAX;
+    if leaves_max == 0 {
+        return Ok(());
+    }
+
+    let mut leaves = Vec::new();
+    for source in sources.iter().take(leaves_max) {
+        leaves.extend(find_input_leaf(service, source)?);
+    }
+
+    append_entry(table, [codec::encode(&INPUTS_KEY), codec::encode(&leaves)].concat());
+    Ok(())
+}
+
+/// Appends to a CBOR map. It has fewer than 23 entries, so its first byte holds their number.
+fn append_entry(table: &mut Vec<u8>, entry: Vec<u8>) {
+    if let Some(head) = table.first_mut() {
+        *head += 1;
+        table.extend(entry);
+    }
+}
+
+/// The log leaf through which this hub has an input.
+fn find_input_leaf(service: &Publisher, source: &LineageSource) -> Result<Option<ParentRef>, StoreError> {
+    let copies = service.store.version_records(&source.uuid, source.version)?;
+    let Some(copy) = copies.iter().find(|copy| copy.origin == source.origin) else { return Ok(None) };
+
+    // A damaged mirror must not stop a publish.
+    let entry = find_entry(&service.store, &copy.object.log, copy.object.index)?;
+    Ok(entry.map(|entry| ParentRef { log: copy.object.log, leaf: entry.leaf.hash() }))
+}
+
+/// Reads what [`append_inputs_to_table`] added. `None` if the version is not derived, or was published by a release up to 0.4.0.
+pub(in crate::publish) fn read_inputs_from_table(table: &[u8]) -> Option<Vec<ParentRef>> {
+    minicbor::decode::<Extensions>(table).ok()?.inputs
+}
+
+/// Adds the owner to an encoded decision table, if it is an organisation. Extensions must be added in the order of their keys.
+fn append_owner_to_table(service: &Publisher, planned: &PlannedPublish, table: &mut Vec<u8>) -> Result<(), StoreError> {
+    let Some(organisation) = find_owning_organisation(service, planned)? else { return Ok(()) };
+    let masked = mask_organisation(service, &planned.plan.object, planned.plan.version, organisation);
+    let entry = [codec::encode(&OWNER_KEY), codec::encode(&masked)].concat();
+    if table.len() + entry.len() <= RELEASE_AUDIT_BYTES_MAX {
+        append_entry(table, entry);
+    }
+    Ok(())
+}
+
+/// Registers the owner that the table of a release names, if any.
+pub(in crate::publish) fn restore_owner_from_table(
+    service: &Publisher,
+    release: &ObjectRef,
+    table: &[u8],
+) -> Result<(), StoreError> {
+    let Ok(Extensions { owner: Some(masked), .. }) = minicbor::decode::<Extensions>(table) else { return Ok(()) };
+    let organisation = mask_organisation(service, &release.uuid, release.version, masked);
+    service.catalog.set_or_clear_claimant(&release.uuid, Some(Claimant { organisation, version: None }))
+}
+
+/// The organisation that owns the object once this version is stored. The claim of a cancelled publish does not count.
+fn find_owning_organisation(service: &Publisher, planned: &PlannedPublish) -> Result<Option<ObjectUuid>, StoreError> {
+    if planned.foreign.is_some() {
+        return Ok(None);
+    }
+
+    let object = &planned.plan.object;
+    let Some(Claimant { organisation, version }) = service.catalog.load_claimant(object)? else { return Ok(None) };
+    let is_owner = version.is_none_or(|claimed| claimed == planned.plan.version)
+        || service.catalog.find_owner(object)? == Some(Owner::Organisation(organisation));
+    Ok(is_owner.then_some(organisation))
+}
+
+/// Masks or unmasks an organisation with a secret pad that differs for each version.
+fn mask_organisation(
+    service: &Publisher,
+    object: &ObjectUuid,
+    version: ObjectVersion,
+    organisation: ObjectUuid,
+) -> ObjectUuid {
+    let input = [object.0.as_slice(), version.0.to_be_bytes().as_slice()].concat();
+    let high = service.suppressions.key.digest("owner-mask/0", &input);
+    let low = service.suppressions.key.digest("owner-mask/1", &input);
+
+    let pad = (u128::from(high) << 64) | u128::from(low);
+    ObjectUuid((u128::from_be_bytes(organisation.0) ^ pad).to_be_bytes())
 }

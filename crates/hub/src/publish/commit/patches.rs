@@ -1,32 +1,40 @@
-//! Sends views as patches, and rebuilds the whole view for a recipient without the base (`protocol-spec/24-patches.md`).
+//! Cuts an object's views from its attribute tree or imported view, whole or as patches
+//! (`protocol-spec/24-patches.md`). A version must always get the same root.
 //!
-//! Earlier views are not stored. Each follows from the local copy, its seed and the decision table of its release.
+//! A recipient without the base of a patch gets the whole view rebuilt. Earlier views are not stored. Each follows from
+//! the local copy, its seed and the decision table of its release.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::io::{self, Write};
 use std::ops::RangeInclusive;
 
 use cresset_crypto::envelope::Payload;
 use cresset_policy::plan::{DeliveryMode, PlannedView};
 use cresset_policy::{Lane, ReleaseAudit};
-use cresset_protocol::ids::{HubId, LeafIndex, LogId, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::ids::{HubId, LeafIndex, LogId, ObjectRoot, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::limits::OBJECT_BYTES_MAX;
 use cresset_protocol::object::attribute_tree::{AttributeSeed, AttributeTree};
-use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
+use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::patch::{PATCH_BYTES_MAX, Patch, PatchBase};
+use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::schema::FieldRoles;
+use cresset_protocol::object::view::View;
+use cresset_protocol::suite::Suite;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 
-use super::view_source::OutgoingView;
 use crate::catalog::BaseVersion;
-use crate::catalog::ownership::{load_own_versions, load_release_table};
+use crate::catalog::ownership::{UNKNOWN_ROOT, load_accepted_versions, load_own_versions, load_release_table};
+use crate::catalog::stored_view::StoredViewError;
 use crate::catalog::views::ReleasedView;
 use crate::log::erasures::find_version_at_leaf;
 use crate::order::PublishParameters;
 use crate::parallel;
 use crate::publish::plan::planner::Planner;
 use crate::publish::versions::history::rebuild_stored_object;
-use crate::publish::{PlannedPublish, PublishError, Publisher};
+use crate::publish::{ForeignView, PlannedPublish, PublishError, Publisher};
 
 /// Sizes of views that may be patched. A smaller one fits into an announcement. A larger one is streamed, whereas a patch needs
 /// both views in memory.
@@ -49,7 +57,7 @@ pub(super) fn preload_previous_version(
 /// Tries to save bandwidth when an object is updated, by sending only the differences from an earlier version.
 /// `payload` is the full content for one group of recipients (`view`). Returns the patch if one is allowed and at
 /// most half as large. `None`, also after an error, means that the full content is sent.
-pub(in crate::publish) fn build_patch(
+pub(super) fn build_patch(
     service: &Publisher,
     planned: &PlannedPublish,
     view: &PlannedView,
@@ -264,4 +272,150 @@ impl SentView {
 /// A withdrawal erases the envelope, also if it concerns only some hubs and the local copy stays.
 fn is_retracted(service: &Publisher, view: &ReleasedView) -> Result<bool, StoreError> {
     view.envelope.map_or(Ok(true), |digest| service.store.envelopes.is_erased(&digest))
+}
+
+/// The source from which an object's views are built.
+pub(in crate::publish) enum ViewSource<'p> {
+    /// The attribute tree of a local object.
+    Tree(Box<AttributeTree<'p>>),
+    Foreign(&'p ForeignView),
+}
+
+impl ViewSource<'_> {
+    pub(in crate::publish) fn build_share(&self, object: &CtiObject, marking: Marking) -> PublishShare {
+        match self {
+            Self::Tree(tree) => PublishShare::new(Suite::Hybrid2026, PublishedObject::new(object, tree), marking),
+            Self::Foreign(foreign) => foreign.build_share(marking),
+        }
+    }
+
+    /// Builds the view of what `keep` selects.
+    pub(super) fn build_view(
+        &self,
+        keep: &dyn Fn(usize, &Unit, Option<&Attribute>) -> bool,
+    ) -> Result<OutgoingView<'_>, PublishError> {
+        let view = match self {
+            Self::Tree(tree) => OutgoingView::View(tree.view_attributes(keep)?),
+            Self::Foreign(foreign) => OutgoingView::Bytes(foreign.redact_payload(keep)?),
+        };
+        view.check_size()
+    }
+}
+
+pub(in crate::publish) enum OutgoingView<'v> {
+    View(View<'v>),
+    Bytes(Cow<'v, [u8]>),
+}
+
+impl OutgoingView<'_> {
+    /// `None` if it is too large to be in memory, and is encoded again for each use.
+    pub(in crate::publish) fn as_bytes(&self) -> Option<&[u8]> {
+        match self {
+            Self::View(view) => view.cached_bytes(),
+            Self::Bytes(bytes) => Some(bytes),
+        }
+    }
+
+    pub(super) fn check_size(self) -> Result<Self, PublishError> {
+        let bytes = self.payload_bytes();
+        if bytes > OBJECT_BYTES_MAX { Err(PublishError::TooLarge(bytes)) } else { Ok(self) }
+    }
+}
+
+impl Payload for OutgoingView<'_> {
+    fn payload_bytes(&self) -> u64 {
+        match self {
+            Self::View(view) => view.bytes(),
+            Self::Bytes(bytes) => bytes.len() as u64,
+        }
+    }
+
+    fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
+        match self {
+            Self::View(view) => view.write_to(out),
+            Self::Bytes(bytes) => out.write_all(bytes),
+        }
+    }
+}
+
+/// Builds the attribute tree from which an object's views are cut, or takes its imported view. If the object
+/// `has_versions` in the store, fails on a conflict with them.
+pub(super) fn build_view_source<'p>(
+    service: &Publisher,
+    planned: &'p PlannedPublish,
+    has_versions: bool,
+) -> Result<ViewSource<'p>, PublishError> {
+    let object = &planned.parsed.object;
+    if has_versions {
+        refuse_outdated_or_foreign(service, object)?;
+    }
+
+    let (root, source) = if let Some(foreign) = planned.foreign.as_deref() {
+        (foreign.view.share().object_root, ViewSource::Foreign(foreign))
+    } else {
+        // The seed of an attribute tree. A version that was published before needs the same, or its root would change.
+        let seed = match planned.seed.clone() {
+            Some(seed) => seed,
+            None if has_versions => load_or_derive_seed(service, object)?,
+            None => service.secrets.derive_tree_seed(object),
+        };
+        let tree = AttributeTree::build(object, seed)?;
+        (tree.object_root(), ViewSource::Tree(Box::new(tree)))
+    };
+
+    if has_versions {
+        reject_conflicting_version_content(service, object, root)?;
+    }
+    Ok(source)
+}
+
+/// Reuses the seed of an already published version, so that releasing it to more hubs yields the same root.
+fn load_or_derive_seed(service: &Publisher, object: &CtiObject) -> Result<AttributeSeed, PublishError> {
+    let published = service.store.catalog.object_records(&object.uuid)?;
+    let is_same_version =
+        |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
+    for record in published.iter().filter(is_same_version).filter(|record| !record.is_content_lost()) {
+        match service.catalog.open(&record.object) {
+            Ok(view) => {
+                if let Some(seed) = view.and_then(|view| view.seed().cloned()) {
+                    return Ok(seed);
+                }
+            }
+            // Fail instead of generating a new seed, which would give the same version a different root hash.
+            Err(StoredViewError::Store(error)) => return Err(error.into()),
+            Err(error) => tracing::warn!(%error, object = ?record.object, "cannot read a local copy"),
+        }
+    }
+    Ok(service.secrets.derive_tree_seed(object))
+}
+
+/// Rejects an outdated version, or another hub's UUID, which every recipient would hold for review.
+fn refuse_outdated_or_foreign(service: &Publisher, object: &CtiObject) -> Result<(), PublishError> {
+    let versions = load_accepted_versions(&service.store, &object.uuid)?;
+    if let Some(record) = versions.iter().find(|record| record.origin != service.me) {
+        let origin = service.membership.snapshot().roster.hub(&record.origin).map(|hub| hub.domain.clone());
+        return Err(PublishError::ForeignObject { uuid: object.uuid.hyphenated(), owner: origin.unwrap_or_default() });
+    }
+
+    if let Some(newest) = versions.iter().map(|record| record.object.version).max()
+        && newest > object.version
+    {
+        return Err(PublishError::OldVersion { uuid: object.uuid.hyphenated(), newest, offered: object.version });
+    }
+    Ok(())
+}
+
+/// Rejects different content or markings under an existing version, which recipients would hold for review.
+fn reject_conflicting_version_content(
+    service: &Publisher,
+    object: &CtiObject,
+    root: ObjectRoot,
+) -> Result<(), PublishError> {
+    let versions = service.store.catalog.object_records(&object.uuid)?;
+    let is_same_version =
+        |record: &&ObjectRecord| record.origin == service.me && record.object.version == object.version;
+    if versions.iter().filter(is_same_version).any(|record| ![root, UNKNOWN_ROOT].contains(&record.object_root)) {
+        return Err(PublishError::OtherContent { uuid: object.uuid.hyphenated(), version: object.version });
+    }
+    Ok(())
 }

@@ -8,7 +8,7 @@ use cresset_provenance::AppendResponse;
 use cresset_provenance::log_writer::{AppendRequest, Lane};
 
 use super::leaves::ObjectLeaves;
-use crate::log::opening_journal::{self, JournaledOpening};
+use crate::log::openings::{self, JournaledOpening};
 use crate::publish::supersede::restriction;
 use crate::publish::{ExecutionOutcome, PlannedPublish, PublishError, Publisher, SubmittedPublish};
 
@@ -46,14 +46,14 @@ pub(in crate::publish) struct AppendPipeline<'a> {
     pub(in crate::publish) service: &'a Publisher,
     lane: Lane,
     /// Objects that may have no response yet.
-    pub(in crate::publish) pending_objects: BTreeSet<ObjectUuid>,
+    pub(super) pending_objects: BTreeSet<ObjectUuid>,
     pub(in crate::publish) writer: WriterState,
     queued: Vec<QueuedAppend>,
     queued_leaves: usize,
     queued_bytes: u64,
     rounds_in_flight: VecDeque<Vec<SubmittedAppend>>,
     /// By the object's position in the document.
-    pub(in crate::publish) outcomes: BTreeMap<usize, ExecutionOutcome>,
+    pub(super) outcomes: BTreeMap<usize, ExecutionOutcome>,
 }
 
 impl<'a> AppendPipeline<'a> {
@@ -72,7 +72,7 @@ impl<'a> AppendPipeline<'a> {
     }
 
     /// Adds an object to the next round, and submits that once it is full.
-    pub(in crate::publish) fn enqueue_and_submit_if_full(
+    pub(super) fn enqueue_and_submit_if_full(
         &mut self,
         position: usize,
         planned: PlannedPublish,
@@ -153,7 +153,7 @@ impl<'a> AppendPipeline<'a> {
         }
 
         // The version may be a restriction, so the response warns instead of failing.
-        let is_journaled = opening_journal::add_openings(&self.service.log, openings).unwrap_or_else(|error| {
+        let is_journaled = openings::add_openings(&self.service.log, openings).unwrap_or_else(|error| {
             tracing::error!(%error, "cannot journal the openings of a direct delivery; check the disks");
             false
         });
@@ -162,7 +162,7 @@ impl<'a> AppendPipeline<'a> {
         }
     }
 
-    pub(in crate::publish) fn submit_and_wait_for_all(&mut self) {
+    pub(super) fn submit_and_wait_for_all(&mut self) {
         self.submit_round();
         while !self.rounds_in_flight.is_empty() {
             self.await_and_record_oldest_round();

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use cresset_interop::annotation::{is_annotation, subject_of};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, ObjectUuid, ObjectVersion};
-use cresset_protocol::object::publish_share::PublishShare;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::{Prefetch, Store, StoreError};
 use minicbor::{Decode, Encode};
@@ -16,6 +15,7 @@ use minicbor::{Decode, Encode};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::ownership::load_own_versions;
 use crate::log::erasures::find_version_at_leaf;
+use crate::log::records::load_publish_share;
 use crate::publish::Publisher;
 use crate::tables::{self, Table};
 
@@ -191,8 +191,7 @@ fn infer_version_at_annotation_time(
 /// them.
 pub(crate) fn load_parents(service: &Publisher, record: &ObjectRecord) -> Result<Vec<Parent>, StoreError> {
     let store = &service.store;
-    let opening = store.logs.opening(&record.object.log, record.object.index)?;
-    let share = opening.and_then(|opening| PublishShare::from_bytes(&opening.share).ok());
+    let share = load_publish_share(store, &record.object.log, record.object.index)?;
     let Some(named) = share.and_then(|share| share.parents) else { return Ok(Vec::new()) };
 
     let snapshot = service.membership.snapshot();

@@ -1,31 +1,34 @@
 //! Derived objects: checks their inputs whenever they are planned, and records them before they are logged.
 //!
 //! A publish that waits for review, approval or its hold window is replanned before release, so withdrawn inputs are detected.
+//!
+//! A view discloses only those inputs (parents) that all its recipients received.
 
 pub(crate) mod dependents;
 mod marking;
-mod parents;
-mod raised;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cresset_policy::MarkingClass;
-use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_protocol::envelope::{Addressing, EnvelopeHeader};
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::limits::{PARENTS_MAX, SHARE_BYTES_MAX};
+use cresset_protocol::object::publish_share::{ParentRef, PublishShare};
 use cresset_protocol::object::sector::Sectors;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
-use super::error::{InputError, InputErrorKind};
-use super::{Derivation, PlannedPublish, PublishError, Publisher, ValidatedSources};
+use super::{Derivation, InputError, InputErrorKind, PlannedPublish, PublishError, Publisher, ValidatedSources};
 use crate::catalog::lineage::{self, LineageSource};
-use crate::catalog::{Catalog, superseded};
+use crate::catalog::{Catalog, audiences, superseded};
 use crate::inputs::{DerivationInput, DerivationInputs, INPUTS_MAX};
+use crate::log::records::find_entry;
 
 pub use marking::may_quote;
-pub(crate) use marking::{find_missing_restriction, load_container_class};
-pub(super) use parents::{encode_share_with_parents, select_parents_per_view};
-pub(crate) use raised::{ALL_VERSIONS, RaisedParts, decode_strictest_class};
+pub(crate) use marking::{
+    ALL_VERSIONS, RaisedParts, decode_strictest_class, find_missing_restriction, load_container_class,
+};
 
 const PREFETCHED: usize = 1_024;
 
@@ -269,4 +272,94 @@ pub(super) fn record_inputs_while_waiting(service: &Publisher, planned: &Planned
     let mut all = lineage::load_inherited_sources(&service.store, &uuid, version)?.unwrap_or_default();
     all.extend(sources.iter().copied());
     lineage::store_sources(&service.catalog, uuid, version, all)
+}
+
+/// An input's leaf, and the hubs known to have received it.
+struct DeliveredLeaf {
+    leaf: ParentRef,
+    hubs: BTreeSet<HubId>,
+}
+
+impl Publisher {
+    /// The other hubs that are known to hold what this hub received of an object: its publisher, and those that share the key of
+    /// its envelope. Hubs that were given another view, or a direct delivery, are not known.
+    pub fn find_other_holders(&self, id: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
+        let Some(record) = self.catalog.current_version(id)?.live() else { return Ok(BTreeSet::new()) };
+        let mut hubs = find_received_leaf(self, &record)?.map_or_else(|| [record.origin].into(), |leaf| leaf.hubs);
+        hubs.remove(&self.me);
+        Ok(hubs)
+    }
+}
+
+/// The parents of each view, in plan order; empty if the object is not derived. Omitted inputs do not count towards the limit.
+pub(super) fn select_parents_per_view(
+    service: &Publisher,
+    planned: &PlannedPublish,
+) -> Result<Vec<BTreeSet<ParentRef>>, StoreError> {
+    let Some(sources) = planned.derivation.sources() else { return Ok(Vec::new()) };
+
+    let mut parents = vec![BTreeSet::<ParentRef>::new(); planned.plan.views.len()];
+    for source in sources {
+        if parents.iter().all(|view_parents| view_parents.len() >= PARENTS_MAX) {
+            break;
+        }
+
+        // Naming an input reveals that it exists, so every recipient of the view must have received it.
+        let leaves = find_delivered_leaves(service, source)?;
+        for (view, view_parents) in planned.plan.views.iter().zip(&mut parents) {
+            if view_parents.len() < PARENTS_MAX {
+                view_parents.extend(find_leaf_known_to(&leaves, &view.hubs));
+            }
+        }
+    }
+    Ok(parents)
+}
+
+/// The first of the leaves that all these hubs have received.
+fn find_leaf_known_to(leaves: &[DeliveredLeaf], hubs: &[HubId]) -> Option<ParentRef> {
+    let shared = leaves.iter().find(|delivered| hubs.iter().all(|hub| delivered.hubs.contains(hub)))?;
+    Some(shared.leaf)
+}
+
+/// Encodes the publication metadata with its parent references, or without them if a long marking leaves no room.
+pub(super) fn encode_share_with_parents(mut share: PublishShare, parents: Option<&BTreeSet<ParentRef>>) -> Vec<u8> {
+    let plain = share.to_bytes();
+    let Some(parents) = parents.filter(|parents| !parents.is_empty()) else { return plain };
+    share.parents = Some(parents.iter().copied().collect());
+    let extended = share.to_bytes();
+    if extended.len() <= SHARE_BYTES_MAX { extended } else { plain }
+}
+
+fn find_delivered_leaves(service: &Publisher, source: &LineageSource) -> Result<Vec<DeliveredLeaf>, StoreError> {
+    let mut leaves = Vec::new();
+    for record in service.store.catalog.object_records(&source.uuid)? {
+        match record.standing {
+            _ if LineageSource::from_record(&record) != *source => {}
+            ObjectStatus::Own => {
+                for view in service.catalog.load_views_of_copy(&record)? {
+                    let leaf = ParentRef { log: view.leaf.log, leaf: view.leaf.leaf };
+                    leaves.push(DeliveredLeaf { leaf, hubs: view.hubs });
+                }
+            }
+            ObjectStatus::Admitted => leaves.extend(find_received_leaf(service, &record)?),
+            ObjectStatus::Held | ObjectStatus::Withdrawn | ObjectStatus::Dropped => {}
+        }
+    }
+    Ok(leaves)
+}
+
+/// The log entry of a received input, and the hubs known to have it: its publisher, and those that share its encryption key.
+fn find_received_leaf(service: &Publisher, record: &ObjectRecord) -> Result<Option<DeliveredLeaf>, StoreError> {
+    let log = record.object.log;
+    // A direct delivery can arrive before its log entry is mirrored.
+    let Some(entry) = find_entry(&service.store, &log, record.object.index)? else { return Ok(None) };
+
+    let mut hubs = BTreeSet::from([record.origin]);
+    if let Some(wire) = &entry.header
+        && let Ok(header) = EnvelopeHeader::from_wire(wire, &service.log.consortium, &log)
+        && let Addressing::Audience { audience } = &header.terms().addressing
+    {
+        hubs.extend(audiences::load_members(&service.store, &log, audience)?);
+    }
+    Ok(Some(DeliveredLeaf { leaf: ParentRef { log, leaf: entry.leaf.hash() }, hubs }))
 }

@@ -1,4 +1,4 @@
-//! Decides which object a file is that states no UUID, such as a list or a rule file.
+//! Decides which object and version a file is that states neither, such as a list or a rule file.
 //!
 //! Its UUID follows from its content, so an edit would make a second object and leave the first one shared. The publisher
 //! says which object it replaces. Where that seems to be forgotten, the hub asks.
@@ -6,13 +6,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
-use cresset_interop::Format;
 use cresset_interop::fields::texts;
 use cresset_interop::files::FileKind;
-use cresset_interop::fingerprint;
 use cresset_interop::intake::{IntakeError, IntakeSummary, NormalisedDocument};
 use cresset_interop::words::Phrase;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_interop::{Format, fingerprint};
+use cresset_policy::Overrides;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::units::Units;
@@ -200,4 +200,30 @@ fn rank_candidates(service: &Publisher, terms: &[SearchTerm]) -> Result<Vec<Obje
     let mut ranked = Vec::from_iter(hits);
     ranked.sort_by_key(|(_, count)| Reverse(*count));
     Ok(ranked.into_iter().take(CANDIDATES_MAX).map(|(uuid, _)| uuid).collect())
+}
+
+/// Whether this hub gave an object its version, because the document had none.
+pub(in crate::publish) fn was_version_assigned_locally(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<bool, StoreError> {
+    Ok(load_assigned_version(service, uuid)?.is_some_and(|(numbered, _)| numbered == version.0))
+}
+
+/// The last version number that this hub assigned to an object, and the digest of that version's content.
+pub(in crate::publish) fn load_assigned_version(
+    service: &Publisher,
+    uuid: &ObjectUuid,
+) -> Result<Option<(u64, Vec<u8>)>, StoreError> {
+    Ok(Table::AssignedVersions.open(&service.store).get(uuid.hyphenated())?.and_then(|row| {
+        let (version, digest) = row.split_first_chunk()?;
+        Some((u64::from_be_bytes(*version), digest.to_vec()))
+    }))
+}
+
+/// What the publisher or the hub changed in the document of a local copy.
+pub(in crate::publish) fn load_overrides(service: &Publisher, copy: &ObjectRecord) -> Result<Overrides, StoreError> {
+    let record = service.store.logs.audit_part(&copy.object.log, copy.object.index)?;
+    Ok(record.and_then(|record| Overrides::of_record(&record.audit)).unwrap_or_default())
 }

@@ -15,7 +15,7 @@ use crate::publish::{PublishError, Publisher};
 use crate::review::RememberedAnswers;
 
 /// Applies the source's default label, and any restrictions that the object's text indicates. Returns the text of its files.
-pub(in crate::publish) fn apply_labels(
+pub(super) fn apply_labels(
     engine: &Engine,
     format: &dyn Format,
     answers: &RememberedAnswers,
@@ -27,7 +27,7 @@ pub(in crate::publish) fn apply_labels(
 
 /// Runs the detectors, which split units, and warns of units that are restricted because they repeat a restricted
 /// value.
-pub(in crate::publish) fn apply_detectors(
+pub(super) fn apply_detectors(
     service: &Publisher,
     format: &dyn Format,
     answers: &RememberedAnswers,
@@ -73,7 +73,7 @@ pub(in crate::publish) fn is_matching_requested(object: &CtiObject, parameters: 
         || parameters.amendments.get(&(object.uuid, object.version)).is_some_and(|amended| amended.matchable)
 }
 
-pub(in crate::publish) fn has_private_matching_purpose(object: &CtiObject) -> bool {
+pub(super) fn has_private_matching_purpose(object: &CtiObject) -> bool {
     object.units.markings().any(|marking| marking.purposes.contains(MATCHABLE_PURPOSE))
 }
 
@@ -86,7 +86,7 @@ pub(in crate::publish) fn add_matching_purpose(object: &mut CtiObject) -> Result
     Ok(())
 }
 
-pub(in crate::publish) fn remove_matching_purpose(object: &mut CtiObject) -> Result<(), PublishError> {
+pub(super) fn remove_matching_purpose(object: &mut CtiObject) -> Result<(), PublishError> {
     if !has_private_matching_purpose(object) {
         return Ok(());
     }

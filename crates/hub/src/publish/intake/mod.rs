@@ -4,8 +4,6 @@ pub(super) mod destroy_by;
 pub(super) mod identity;
 pub(super) mod marking;
 pub mod normalise;
-pub(super) mod numbering;
-pub(super) mod parsing;
 pub(super) mod related;
 
 pub use identity::Identity;

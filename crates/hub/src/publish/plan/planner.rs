@@ -15,12 +15,12 @@ use super::repeat;
 use crate::membership::MembershipSnapshot;
 use crate::order::{PublishParameters, describe_misp_distribution};
 use crate::parallel;
-use crate::publish::intake::parsing::parse_and_mark;
+use crate::publish::intake::normalise::parse_and_mark;
 use crate::publish::intake::{destroy_by, marking, related};
 use crate::publish::terms::{ResolvedTerms, TermsResolver};
-use crate::publish::versions::followers::address_only_followers;
+use crate::publish::versions::history::address_only_followers;
 use crate::publish::{Derivation, PlannedPublish, PublishError, Publisher, ReleaseObstacle, derived};
-use crate::review::quality::report::QualityFindings;
+use crate::review::quality::QualityFindings;
 use crate::review::{Cause, unresolved_restriction_fingerprints};
 
 /// Parses a document and plans each object in it.
@@ -227,7 +227,7 @@ impl<'a> Planner<'a> {
 
     /// Lets policy decide which hub gets which parts of an object. The result, the plan, is returned together with
     /// the object and passes through the later steps of publishing. Nothing is sent or stored here.
-    pub(in crate::publish) fn plan_object(
+    pub(super) fn plan_object(
         &self,
         parsed: ParsedObject,
         parameters: &PublishParameters,

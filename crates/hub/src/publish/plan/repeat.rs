@@ -23,8 +23,8 @@ use crate::catalog::ownership::{
 };
 use crate::catalog::{VERSION_STEP, lineage};
 use crate::order::{PublishParameters, allows_private_matching, find_destruction_deadline};
-use crate::publish::intake::numbering::load_overrides;
-use crate::publish::intake::parsing::has_units_of;
+use crate::publish::intake::identity::load_overrides;
+use crate::publish::intake::normalise::has_units_of;
 use crate::publish::versions::narrowing::hash_unit_identity;
 use crate::publish::{PlannedPublish, Publisher};
 use crate::review;

@@ -10,12 +10,11 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{PlanDigest, SECONDS_PER_DAY, UnixSeconds};
 use minicbor::{Decode, Encode};
 
-use super::planner::parse_and_plan;
 use crate::error::ServiceError;
 use crate::inputs::DerivationInputs;
 use crate::log::two_person::{CONSOLE_USER_BIT, SignInMethod};
 use crate::order::{OPERATORS, PublishParameters};
-use crate::publish::{PlannedPublish, PublishError, Publisher};
+use crate::publish::{PlannedPublish, PublishError, Publisher, parse_and_plan};
 
 /// A plan with its publisher and approvers.
 #[derive(Clone, Debug)]
@@ -137,7 +136,7 @@ fn check_against_saved_plan(
 }
 
 /// How long a plan can be approved and executed, in seconds.
-pub const PLAN_SECONDS_MAX: u64 = 7 * SECONDS_PER_DAY;
+const PLAN_SECONDS_MAX: u64 = 7 * SECONDS_PER_DAY;
 
 const APPROVAL_BYTES_MAX: usize = 1 << 10;
 

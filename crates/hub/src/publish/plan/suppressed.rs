@@ -7,7 +7,7 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 
-use crate::publish::intake::numbering;
+use crate::publish::intake::identity;
 use crate::publish::{PlannedPublish, PublishError, Publisher};
 use crate::suppression::{ScreeningContext, SuppressionMatch};
 use crate::tables::Table;
@@ -27,7 +27,7 @@ pub(crate) type SuppressionExemption<'a> = &'a dyn Fn(&ObjectUuid, ObjectVersion
 /// Checks whether objects about to be published (`plans`) would bring back erased personal data or withdrawn
 /// content. A match is only recorded, in the plan's `suppressed` field; a later step refuses it. An object imported
 /// from a partner may repeat the withdrawn versions that `is_exempt` accepts.
-pub(in crate::publish) fn flag_suppressed_unless_exempt(
+pub(super) fn flag_suppressed_unless_exempt(
     service: &Publisher,
     plans: &mut [PlannedPublish],
     user: Option<u32>,
@@ -49,7 +49,7 @@ pub(in crate::publish) fn flag_suppressed_unless_exempt(
         let has_versions = service.catalog.formats.get(&object.media_type).map_or(true, |format| format.has_versions());
         let version = planned.overrides.and_then(|overrides| overrides.stated_version).unwrap_or(object.version);
         let has_stated_version =
-            || Ok(has_versions && !numbering::was_version_assigned_locally(service, &object.uuid, version)?);
+            || Ok(has_versions && !identity::was_version_assigned_locally(service, &object.uuid, version)?);
         let is_imported = planned.foreign.is_some();
         let may_return = |uuid: &ObjectUuid, version: ObjectVersion| {
             Ok(is_imported && (is_exempt(uuid, version)? || service.catalog.may_import_again(uuid, version)?))
@@ -74,10 +74,7 @@ pub(in crate::publish) fn screen_and_schedule_withdrawals(
 }
 
 /// Schedules the withdrawal of served versions that are less restricted than a rejected newer one.
-pub(in crate::publish) fn schedule_outdated_withdrawals(
-    service: &Publisher,
-    plans: &[PlannedPublish],
-) -> Result<(), PublishError> {
+pub(super) fn schedule_outdated_withdrawals(service: &Publisher, plans: &[PlannedPublish]) -> Result<(), PublishError> {
     for object in plans.iter().filter(|planned| planned.suppressed.is_some()).map(|planned| &planned.parsed.object) {
         if let Some(served) = find_less_restricted_version(service, object)? {
             schedule_outdated_withdrawal(service, &object.uuid, served)?;

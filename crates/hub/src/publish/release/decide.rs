@@ -12,7 +12,7 @@ use crate::catalog::ownership::load_own_versions;
 use crate::catalog::{CatalogSummary, creator_organisation_name, extract_short_title};
 use crate::error::ServiceError;
 use crate::order::{PublishParameters, describe_misp_distribution};
-use crate::publish::commit::prepare::rehearse_append;
+use crate::publish::commit::execute::rehearse_append;
 use crate::publish::plan::suppressed;
 use crate::publish::response::{Outcome, PublishedObject};
 use crate::publish::{PlannedPublish, PublishError, Publisher};

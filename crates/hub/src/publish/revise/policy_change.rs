@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_interop::FormatCategory;
 use cresset_policy::detectors::DETECTORS_VERSION;
-use cresset_policy::sharing::OPERATORS;
 use cresset_policy::{Client, ClientKind, DecisionInput, Engine, HubPrincipal, Layer, ReleaseAudit};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
@@ -22,7 +21,7 @@ use crate::catalog::Query;
 use crate::catalog::ownership::{load_own_versions, load_release_table, load_release_tables};
 use crate::error::ServiceError;
 use crate::membership::MembershipSnapshot;
-use crate::order::{PublishParameters, Terms};
+use crate::order::{OPERATORS, PublishParameters, Terms};
 use crate::parallel;
 use crate::policy::to_hub_principal;
 use crate::publish::Publisher;
@@ -30,10 +29,9 @@ use crate::publish::commit::execute::log_supersession_notices;
 use crate::publish::erasure::UnitEdit;
 use crate::publish::release::forecast::is_permanent;
 use crate::publish::response::{Outcome, PublishedObject};
-use crate::publish::supersede::notices::{SupersessionPlan, was_notice_sent};
-use crate::publish::supersede::outdated_hubs::released_classes;
+use crate::publish::supersede::notices::{SupersessionPlan, released_classes, was_notice_sent};
 use crate::publish::terms::TermsResolver;
-use crate::publish::versions::holders::group_by_newest_version;
+use crate::publish::versions::history::group_by_newest_version;
 use crate::review::{Cause, Waiting};
 
 /// The most objects that are examined in one call.

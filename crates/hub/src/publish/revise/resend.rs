@@ -1,4 +1,4 @@
-//! Sends hubs that are [behind](crate::publish::supersede::outdated_hubs) the newest version, or else a "superseded" notice.
+//! Sends hubs that are [behind](crate::publish::supersede::notices) the newest version, or else a "superseded" notice.
 //!
 //! Both are ordinary releases, so hubs and auditors of all software releases understand them.
 
@@ -16,10 +16,8 @@ use crate::membership::MembershipSnapshot;
 use crate::order::{PublishParameters, add_recipients_of};
 use crate::publish::commit::execute::log_supersession_notices;
 use crate::publish::plan::suppressed;
-use crate::publish::supersede::notices::{SupersessionPlan, choose_notice_version};
-use crate::publish::supersede::outdated_hubs::HubsBehind;
-use crate::publish::versions::history::rebuild_stored_object;
-use crate::publish::versions::holders::VersionHolders;
+use crate::publish::supersede::notices::{HubsBehind, SupersessionPlan, choose_notice_version};
+use crate::publish::versions::history::{VersionHolders, rebuild_stored_object};
 use crate::publish::{
     EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans,
     plan_already_marked_object,

@@ -23,8 +23,7 @@ use crate::error::ServiceError;
 use crate::inputs::DerivationInput;
 use crate::order::PublishParameters;
 use crate::publish::erasure::UnitEdit;
-use crate::publish::intake::normalise::{self, IntakeOptions};
-use crate::publish::intake::{numbering, related};
+use crate::publish::intake::{IntakeOptions, identity, normalise, related};
 use crate::publish::release::dispatch::{self, ReleaseRequest};
 use crate::publish::response::PublishedObject;
 use crate::publish::versions::history::load_current_object_and_parameters;
@@ -112,7 +111,7 @@ pub(crate) fn prepare_revision(
     let version = object.version;
 
     // Apply the edits, and advance the modification times that have to change with them.
-    let is_numbered_here = numbering::was_version_assigned_locally(service, uuid, version)?;
+    let is_numbered_here = identity::was_version_assigned_locally(service, uuid, version)?;
     let next = VersionAdvance { now: service.log.now(), is_numbered_here };
     let edited = apply_edits(format.schema(), &mut object, edit, Some(next))?;
 
@@ -169,7 +168,7 @@ fn normalise_and_validate_revision(
     // Run a revision through intake with the operator's earlier label, which not every format keeps in its units.
     let format = service.find_format(parameters.media_type.as_deref());
     let newest = load_own_versions(&service.catalog, uuid)?.pop();
-    let overrides = newest.map(|copy| numbering::load_overrides(service, &copy)).transpose()?.unwrap_or_default();
+    let overrides = newest.map(|copy| identity::load_overrides(service, &copy)).transpose()?.unwrap_or_default();
     let options = IntakeOptions { label: overrides.label, ..IntakeOptions::default() };
 
     let (document, mut amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;

@@ -15,9 +15,8 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-use super::folder::DataDirError;
+use super::folder::{DataDirError, StateDirectory};
 use crate::state::data_dir::wrapping_key_name;
-use crate::state::folder::StateDirectory;
 use crate::state::wrapped_secrets::{WrappedSecret, list_wrapped_secrets};
 
 const FILE: &str = "escrow.cbor";

@@ -5,9 +5,7 @@
 //! change a revision, which it also stores in the database. At the start, an entry with a higher revision than the database's is a
 //! change that a restore has undone, and is written back before any service reads it (`protocol-spec/08-storage.md`, 8.12).
 
-mod directory;
 pub mod horizon;
-mod mirror;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,14 +21,13 @@ use minicbor::bytes::ByteVec;
 use parking_lot::Mutex;
 use thiserror::Error;
 
-use self::directory::{FILES, JournalDirectory, SealedEntry, entry_id_for_file_path, is_journaled_item};
-use self::horizon::newest_leaf_time;
-use self::mirror::JournalMirror;
+use self::horizon::{
+    FILES, JournalDirectory, JournalMirror, SealedEntry, entry_id_for_file_path, is_journaled_item, newest_leaf_time,
+};
 use super::folder::{DataDirError, StateDirectory, create_private_directory};
 use crate::tables::{JOURNALED_PREFIXES, Table};
 
-pub use directory::{is_journal_current_and_intact, list_backup_revisions, mark_outdated, merge_from_backup};
-pub use mirror::back_up;
+pub use horizon::{back_up, is_journal_current_and_intact, list_backup_revisions, mark_outdated, merge_from_backup};
 
 /// Revisions derive from the clock, so that they are comparable between machines.
 const REVISIONS_PER_SECOND: u64 = 1_000_000;

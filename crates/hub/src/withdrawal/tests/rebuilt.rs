@@ -12,7 +12,7 @@ use super::{envelopes, event, green, id, is_served, publish, receipt, replicate,
 use crate::catalog::ownership::{Claimant, Owner};
 use crate::ingest::{ArrivalRoute, receive_envelope};
 use crate::lifecycle::rebuild;
-use crate::log::{opening_journal, outbox, rebuild_queue};
+use crate::log::{openings, outbox, rebuild_queue};
 use crate::publish::versions::history::PublishedVersion;
 use crate::startup::HubServices;
 use crate::startup::fixture::{TestHub, until_signed};
@@ -184,7 +184,7 @@ async fn a_direct_view_of_the_last_slot_is_withdrawn_with_its_journaled_opening(
     replicate(&hub.services, &peer);
 
     let (hub, _) = lose_disk(hub).await;
-    block_in_place(|| opening_journal::restore_lost_openings(&hub.services.log)).unwrap();
+    block_in_place(|| openings::restore_lost_openings(&hub.services.log)).unwrap();
     recover(&hub.services, &[]);
 
     for number in [1, 2] {
@@ -212,7 +212,7 @@ async fn a_lost_withdrawal_of_a_direct_view_waits_for_its_opening() {
     replicate(&hub.services, &peer);
     assert!(is_served(&peer, 1));
 
-    block_in_place(|| opening_journal::restore_lost_openings(&hub.services.log)).unwrap();
+    block_in_place(|| openings::restore_lost_openings(&hub.services.log)).unwrap();
     recover(&hub.services, &[]);
     replicate(&hub.services, &peer);
     assert!(!is_served(&peer, 1));

@@ -8,8 +8,7 @@ pub mod target;
 use cresset_hub::text::escape_untrusted;
 use serde::Serialize;
 
-use crate::command_error::CommandResult;
-use crate::exit_code::ExitCode;
+use crate::command_error::{CommandResult, ExitCode};
 
 /// Text is laid out for terminals of this many columns.
 pub const COLUMNS: usize = 100;

@@ -1,8 +1,8 @@
 //! Text output of a publish: the result first, then what each hub receives, and with `-v` the units and log entries.
 //!
-//! Hubs and units with identical results are grouped, and each rule is explained once.
+//! Hubs and units with identical results are grouped, and each rule is explained once. Many objects are summarised in a
+//! few lines.
 
-mod summary;
 #[cfg(test)]
 mod tests;
 
@@ -14,20 +14,25 @@ use cresset_hub::publish::response::{
     AffectedObject, DeliveryMethod, HoldResponse, HubRelease, LeafPosition, LeafState, Outcome, PublishResponse,
     PublishedObject, UnitLabel,
 };
-use cresset_hub::review::quality::report::QualityFindings;
+use cresset_hub::review::quality::QualityFindings;
 use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
 use cresset_interop::ListLayout;
 use serde::Serialize;
 
 use super::table::{Table, format_position_ranges};
 use super::{Output, format_byte_size, pluralise_count};
-use crate::command_error::CommandError;
-use crate::exit_code::ExitCode;
-
-pub use summary::format_totals;
+use crate::command_error::{CommandError, ExitCode};
 
 /// More objects are summarised, unless `-v` is given.
 const DETAILED_OBJECTS_MAX: usize = 5;
+
+const IDS_MAX: usize = 5;
+
+/// Maximum number of benign values to print; `--json` has more.
+const GUARDED_SHOWN_MAX: usize = 50;
+
+/// How many different reasons are named.
+const REASONS_MAX: usize = 12;
 
 /// The outcome for one file of a command.
 #[derive(Default, Serialize)]
@@ -110,15 +115,15 @@ impl PublishText {
         let failed_files = files.iter().filter(|file| file.error.is_some()).count();
         if answer.objects.len() + failed_files > 1 {
             out.push_str(if out.is_empty() { "" } else { "\n" });
-            out.push_str(&format!("{}\n", summary::format_totals(&answer.objects, failed_files)));
+            out.push_str(&format!("{}\n", format_totals(&answer.objects, failed_files)));
         }
         if is_summary {
-            out.push_str(&summary::format_reasons(&answer.objects));
+            out.push_str(&format_reasons(&answer.objects));
         }
 
         out.push_str(&format_confirmation_notice(&answer.objects));
         out.extend(answer.hold.as_ref().map(format_hold_notice));
-        out + &summary::format_next_steps(&answer.objects)
+        out + &format_next_steps(&answer.objects)
     }
 
     /// Renders one object: its result and title, its UUID, and then the details.
@@ -342,8 +347,6 @@ pub fn format_hold_notice(hold: &HoldResponse) -> String {
     )
 }
 
-const IDS_MAX: usize = 5;
-
 /// Lists each affected object, with the first few of its changed ids.
 pub fn format_affected_objects(affected: &[AffectedObject]) -> String {
     let mut lines = Vec::new();
@@ -359,7 +362,7 @@ pub fn format_affected_objects(affected: &[AffectedObject]) -> String {
 }
 
 /// The last lines of a publish whose withdrawals need a confirmation.
-pub fn format_confirmation_notice(objects: &[PublishedObject]) -> String {
+fn format_confirmation_notice(objects: &[PublishedObject]) -> String {
     let count = objects.iter().flat_map(|object| &object.affected).filter(|it| it.needs_confirmation).count();
     if count == 0 {
         return String::new();
@@ -370,9 +373,6 @@ pub fn format_confirmation_notice(objects: &[PublishedObject]) -> String {
         pluralise_count(count, "stored object")
     )
 }
-
-/// Maximum number of benign values to print; `--json` has more.
-const GUARDED_SHOWN_MAX: usize = 50;
 
 fn format_findings(quality: &QualityFindings) -> String {
     format_warning_list_matches(quality) + &format_benign_values(quality) + &format_missing_context(quality)
@@ -524,4 +524,68 @@ pub fn group_in_order<K: PartialEq, V>(pairs: impl Iterator<Item = (K, V)>) -> V
 pub fn normalise_tlp_label(tlp: &str) -> String {
     let word = tlp.strip_prefix("TLP:").or_else(|| tlp.strip_prefix("tlp:")).unwrap_or(tlp);
     format!("TLP:{}", word.to_uppercase())
+}
+
+/// Counts the outcomes, as in `307 stored: 94 shared, 24 waiting, 189 kept, 0 refused`. A failed file counts as refused.
+pub fn format_totals(objects: &[PublishedObject], failed_files: usize) -> String {
+    let count = |outcome| objects.iter().filter(|object| object.outcome == outcome).count();
+    let refused = count(Outcome::Refused);
+    let unchanged = match count(Outcome::Unchanged) {
+        0 => String::new(),
+        count => format!("{count} unchanged, "),
+    };
+    format!(
+        "{} stored: {} shared, {} waiting, {} kept, {unchanged}{} refused",
+        objects.len() - refused,
+        count(Outcome::Shared),
+        count(Outcome::Waiting),
+        count(Outcome::Kept),
+        refused + failed_files
+    )
+}
+
+/// Says why objects wait or are kept, and what else a reader of each object's details would have seen.
+fn format_reasons(objects: &[PublishedObject]) -> String {
+    let mut counts = BTreeMap::<(&str, &str), usize>::new();
+    let mut add = |what, why| *counts.entry((what, why)).or_default() += 1;
+    for object in objects.iter().filter(|object| object.refused.is_none()) {
+        let waits = if object.outcome == Outcome::Waiting { "waiting" } else { "partly waiting" };
+        object.causes.iter().for_each(|cause| add(waits, cause.as_str()));
+
+        if let (Outcome::Kept, Some(unreleased)) = (object.outcome, &object.not_released) {
+            add("kept", unreleased.reason.as_str());
+        }
+        if !object.superseded_at.is_empty() || !object.earlier.is_empty() || !object.affected.is_empty() {
+            add("replacing", "other hubs lose an earlier version, or other stored objects change");
+        }
+        if !object.warnings.is_empty() || !object.quality.is_empty() {
+            add("with warnings", "`-v` shows them");
+        }
+    }
+
+    let mut reasons = Vec::from_iter(counts);
+    reasons.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    let mut table = Table::new(2);
+    for ((what, why), count) in reasons.iter().take(REASONS_MAX) {
+        table.add_row([&format!("{count} {what}"), *why]);
+    }
+    table.render() + "With `-v` or `--json`, the output has each object.\n"
+}
+
+/// Points to the inbox if something now waits there for a person.
+fn format_next_steps(objects: &[PublishedObject]) -> String {
+    let in_inbox = objects.iter().filter(|object| object.waiting.is_some());
+    let needs_person = |cause: &&String| !["hold", "embargo", "signing"].contains(&cause.as_str());
+    let mut causes =
+        Vec::from_iter(in_inbox.flat_map(|object| &object.causes).filter(needs_person).map(String::as_str));
+    causes.sort_unstable();
+    causes.dedup();
+
+    if causes.is_empty() {
+        return String::new();
+    }
+    format!(
+        "\nNext: `cresset inbox` shows what waits, and how to answer it ({}).\n",
+        escape_untrusted(&causes.join(", "))
+    )
 }

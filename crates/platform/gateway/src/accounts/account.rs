@@ -11,8 +11,10 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use cresset_crypto::{RandomnessError, random_secret};
 use cresset_hub::access::{AccountId, Principal};
 use cresset_hub::activity::KeyId;
+use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::derive_user_number;
 use cresset_hub::publish::NewContribution;
+use cresset_hub::state::data_dir::DataDirError;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
 use cresset_interop::assets::Assets;
 use cresset_policy::input::Sector;
@@ -21,6 +23,7 @@ use cresset_protocol::domain;
 use cresset_protocol::ids::{GroupId, ObjectUuid, ObjectVersion, SpkiDigest, UnixSeconds};
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
+use thiserror::Error;
 use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
@@ -28,6 +31,10 @@ use zeroize::Zeroizing;
 pub(super) const KEYS_MAX: usize = 4;
 /// Longest name of a person, system or organisation.
 pub(super) const NAME_BYTES_MAX: usize = 200;
+
+/// Key length. It gives 238 bits of entropy, so storing a plain digest is safe.
+const KEY_CHARS: usize = 40;
+const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
 /// A person or system that may call the HTTPS API.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -368,10 +375,6 @@ impl Account {
     }
 }
 
-/// Key length. It gives 238 bits of entropy, so storing a plain digest is safe.
-const KEY_CHARS: usize = 40;
-const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-
 /// A new key, shown once.
 pub(crate) struct ApiKey(Zeroizing<String>);
 
@@ -432,6 +435,67 @@ impl KeyDigest {
 
     fn digest(key: &str) -> Self {
         Self(domain::AT_REST.digest(&[b"api key", key.as_bytes()]))
+    }
+}
+
+pub(super) type Result<T, E = AccountError> = std::result::Result<T, E>;
+
+/// Why accounts cannot be read or changed.
+#[derive(Debug, Error)]
+pub enum AccountError {
+    /// The file cannot be read or written.
+    #[error(transparent)]
+    File(#[from] DataDirError),
+    /// A change cannot be written, but what it revokes is in force.
+    #[error("access is revoked, but only in memory")]
+    RevokedInMemory(#[source] DataDirError),
+    /// No key or id can be generated.
+    #[error("the system's random number generator failed")]
+    Randomness(#[from] RandomnessError),
+    /// No such account, or none that the caller manages.
+    #[error("no such account")]
+    NotFound,
+    #[error("this hub is not a member of the sharing group `{0}`")]
+    UnknownGroup(String),
+    /// The request would give a constituent permission to publish.
+    #[error("only accounts of the hub's own organisation can publish")]
+    ConstituentPublishes,
+    /// The request is invalid, or exceeds a limit or the caller's rights.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl AccountError {
+    pub(super) fn invalid(message: impl Into<String>) -> Self {
+        Self::Invalid(message.into())
+    }
+}
+
+impl From<AccountError> for ServiceError {
+    fn from(error: AccountError) -> Self {
+        let message = error.to_string();
+        match error {
+            AccountError::File(error) => error.into(),
+            AccountError::RevokedInMemory(cause) => {
+                let mut error = Self::from(cause).with_hint(
+                    "the hub stores the revocation as soon as it can write; until then a restart undoes it, and gateway \
+                     processes do not know of it. Nothing else was changed",
+                );
+                error.message = format!("{message}: {}", error.message);
+                error
+            }
+            AccountError::Randomness(_) => Self::internal(message),
+            AccountError::NotFound => {
+                Self::not_found_with_message(message).with_hint("`cresset account list` shows the account ids")
+            }
+            AccountError::UnknownGroup(_) => {
+                Self::usage_error(message).with_hint("`cresset status` lists this hub's groups")
+            }
+            AccountError::ConstituentPublishes => Self::usage_error(message).with_hint(
+                "with --contributes it submits events for you to publish: `cresset review contribution list`",
+            ),
+            AccountError::Invalid(_) => Self::usage_error(message),
+        }
     }
 }
 

@@ -10,10 +10,10 @@ use cresset_hub::access::AccountId;
 use cresset_hub::log::two_person::derive_user_number;
 use cresset_hub::membership::MembershipSnapshot;
 
+use super::account::Result;
 use super::admin::{
     add_key_and_expire_old, generate_key_with_lifetime, parse_account_id, summarise_account, to_key_scope,
 };
-use super::error::Result;
 use super::recording::{record_account_change, remember_keys};
 use super::{
     Account, AccountAdmin, AccountError, AccountIndex, AccountList, AccountPage, AccountSummary, Accounts,

@@ -2,10 +2,7 @@
 
 mod account;
 mod admin;
-mod assets;
 mod delegation;
-mod error;
-mod files;
 mod import;
 mod index;
 mod listing;
@@ -18,10 +15,8 @@ mod types;
 
 #[cfg(test)]
 pub(crate) use account::ApiKey;
-pub use account::{Account, AccountKey, KeyDigest, KeyScope, Organisation, StixVersion};
-pub use admin::AccountAdmin;
-pub use assets::{AssetChange, AssetRequest, OrganisationAssets};
-pub use error::AccountError;
+pub use account::{Account, AccountError, AccountKey, KeyDigest, KeyScope, Organisation, StixVersion};
+pub use admin::{AccountAdmin, AssetChange, AssetRequest, OrganisationAssets};
 pub use import::{IMPORT_BYTES_MAX, ImportOptions, ImportReport, ImportedAccount};
 pub use index::AccountIndex;
 pub use listing::AccountQuery;

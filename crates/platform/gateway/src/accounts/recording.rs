@@ -2,8 +2,7 @@
 
 use std::collections::HashMap;
 
-use cresset_hub::access::AccountId;
-use cresset_hub::activity::{Activity, Credential};
+use cresset_hub::activity::{AccountId, Activity, Credential};
 use cresset_protocol::log::events::ActionKind;
 use cresset_provenance::StoreError;
 

@@ -19,8 +19,7 @@ use url::form_urlencoded::byte_serialize;
 use url::{Origin, Url};
 use zeroize::Zeroizing;
 
-use super::failure::{ConnectorFailure, parse_retry_after};
-use super::handle::ConnectorHandle;
+use super::handle::{ConnectorFailure, ConnectorHandle, parse_retry_after};
 use crate::outbound::{EgressSettings, OutboundClient, OutboundError, OutboundResponse, read_secret};
 
 /// The pause after any response, unless the connector's interval is shorter.

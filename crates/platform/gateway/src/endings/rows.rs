@@ -7,25 +7,31 @@
 //! | `copy/COPY/element/UUID/DIGEST` | [`ElementRow`] |
 //! | `copy/COPY/notice/TIME` | [`Notice`] |
 //! | `copy/COPY/latest/DIGEST` | The time of the id's notice |
+//!
+//! A budget limits how much of the disk space that is reserved for withdrawals these rows may use.
 
 use std::sync::Arc;
 
 use cresset_hub::access::{ObjectHandle, Reader};
+use cresset_hub::state::disk_reserve::DiskReserve;
 use cresset_hub::tables::{Table, TableRows};
 use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion};
 use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use data_encoding::BASE64URL_NOPAD;
 use minicbor::{Decode, Encode};
+use parking_lot::Mutex;
 
-use super::budget::RowBudget;
-use super::types::{Notice, ServedElement};
+use super::{Notice, ServedElement};
 
 pub(super) const HEADS: &str = "head/";
 /// Rows that are read or deleted at a time.
 pub(super) const ROWS_PAGE: usize = 4_096;
 const DIGEST_BYTES: usize = 12;
 const MICROS_PER_MILLISECOND: u64 = 1_000;
+
+/// How many rows all clients together may write while the disk is full. They take a few megabytes.
+const RESERVE_ROWS_MAX: usize = 10_000;
 
 pub(super) type Writes = Vec<(String, Option<Vec<u8>>)>;
 
@@ -153,4 +159,46 @@ pub(super) fn put(writes: &mut Writes, key: String, value: &impl Encode<()>) {
 /// The next whole millisecond, because many clients compare versions no more precisely.
 pub(super) fn next_version(version: u64) -> u64 {
     (version - version % MICROS_PER_MILLISECOND).saturating_add(MICROS_PER_MILLISECOND)
+}
+
+pub(super) struct RowBudget {
+    pub(super) disk: Arc<DiskReserve>,
+    spent: Mutex<usize>,
+}
+
+impl RowBudget {
+    pub(super) fn new(disk: Arc<DiskReserve>) -> Self {
+        Self { disk, spent: Mutex::new(0) }
+    }
+
+    /// Counts rows that are about to be written, or fails with `DiskFull`.
+    pub(super) fn charge(&self, count: usize) -> Result<(), StoreError> {
+        let room = self.disk.check_room_for_content();
+        if try_spend(&mut self.spent.lock(), count, room.is_err()) { Ok(()) } else { room }
+    }
+}
+
+fn try_spend(spent: &mut usize, count: usize, is_disk_full: bool) -> bool {
+    let total = if is_disk_full { spent.saturating_add(count) } else { 0 };
+    if total > RESERVE_ROWS_MAX {
+        return false;
+    }
+    *spent = total;
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_writes_use_up_the_budget_and_free_space_renews_it() {
+        let mut spent = 0;
+        let accepted = (0..RESERVE_ROWS_MAX).filter(|_| try_spend(&mut spent, 100, true)).count();
+        assert_eq!(accepted, RESERVE_ROWS_MAX / 100);
+        assert!(try_spend(&mut spent, 0, true));
+
+        assert!(try_spend(&mut spent, usize::MAX, false));
+        assert!(try_spend(&mut spent, RESERVE_ROWS_MAX, true));
+    }
 }

@@ -5,12 +5,11 @@
 //! its certificate and a secret in the database. The secret only lets a gateway process vouch for the client's address and
 //! certificate, and hand over its activity records.
 
-mod activity;
-mod announcement;
 #[cfg(test)]
 mod tests;
 mod writer;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +19,9 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
+use cresset_hub::activity::ActivityLog;
 use cresset_policy::ClientKind;
+use parking_lot::Mutex;
 
 use crate::accounts::KeyScope;
 use crate::auth::{RouteScopes, add_connection_close_header};
@@ -28,9 +29,7 @@ use crate::body::{StreamingBodyMarker, read_body};
 use crate::error::{ErrorFormats, HttpError};
 use crate::feature::HubFeature;
 
-pub use activity::ActivityForwarder;
-pub use announcement::announce_and_accept_forwarding;
-pub use writer::WriterClient;
+pub use writer::{WriterClient, announce_and_accept_forwarding};
 
 /// Maximum body size of a read that is served locally. The body is buffered before authentication, in case it must be forwarded.
 const READ_BODY_BYTES_MAX: usize = 256 << 10;
@@ -41,6 +40,8 @@ const RETRY_AFTER: HeaderValue = HeaderValue::from_static("10");
 const LIVE: &str = "/health/live";
 /// Always forwarded: only the writer fetches attachment content and tracks the progress of uploads and fetches.
 const ATTACHMENTS: &str = "/attachments";
+
+const SEND_PERIOD: Duration = Duration::from_secs(1);
 
 /// A request extension in a gateway process. A read route whose body turns out to be a change answers such a request
 /// with status 421, which sends it to the writer.
@@ -212,5 +213,67 @@ async fn unwrap_response_or_render_error(
             }
             response
         }
+    }
+}
+
+/// Empties the buffers of a gateway process. While the writer is away, they fill up and then count a gap.
+#[derive(Default)]
+pub struct ActivityForwarder {
+    /// One for each view of the database. That of a replaced view stays until its requests have ended.
+    logs: Mutex<Vec<Arc<ActivityLog>>>,
+    writer: Mutex<Option<Arc<WriterClient>>>,
+    /// The batch that the writer has not confirmed yet. If only the confirmation is lost, it is recorded twice.
+    unconfirmed: Mutex<Option<Bytes>>,
+}
+
+impl ActivityForwarder {
+    /// Adds the records of a newly opened view, and reaches the writer through that view from now on.
+    pub fn attach(&self, log: Arc<ActivityLog>, writer: WriterClient) {
+        self.logs.lock().push(log);
+        *self.writer.lock() = Some(Arc::new(writer));
+    }
+
+    /// Sends the records once a second.
+    pub async fn send_periodically(&self) -> Infallible {
+        let mut was_sent = true;
+        loop {
+            tokio::time::sleep(SEND_PERIOD).await;
+            let is_sent = self.send_pending().await;
+            if was_sent && !is_sent {
+                tracing::warn!("the writer does not take the activity records; they wait in memory");
+            }
+            was_sent = is_sent;
+        }
+    }
+
+    /// Sends all records, and returns whether the writer has taken them. Cancel-safe.
+    pub async fn send_pending(&self) -> bool {
+        let writer = self.writer.lock().clone();
+        let Some(writer) = writer else { return true };
+
+        while let Some(batch) = self.next_batch() {
+            if !writer.send_activity(batch).await {
+                return false;
+            }
+            *self.unconfirmed.lock() = None;
+        }
+        true
+    }
+
+    fn next_batch(&self) -> Option<Bytes> {
+        let mut unconfirmed = self.unconfirmed.lock();
+        self.logs.lock().retain(|log| {
+            if unconfirmed.is_some() {
+                return true;
+            }
+
+            let is_in_use = Arc::strong_count(log) > 1;
+            let records = log.take_batch_for_writer();
+            if !records.is_empty() {
+                *unconfirmed = minicbor::to_vec(&records).ok().map(Bytes::from);
+            }
+            is_in_use || !records.is_empty()
+        });
+        unconfirmed.clone()
     }
 }

@@ -1,14 +1,18 @@
-//! Limits open connections, in total and by address, so that idle connections of one client cannot exhaust the listener.
+//! Limits what each client may use, with bounded memory: open connections, rate and concurrency. A greedy or idle
+//! client thus delays only itself.
 //!
 //! Before authentication, clients are told apart by IP prefix.
 
 use std::collections::HashMap;
 use std::future::{Ready, ready};
+use std::hash::Hash;
 use std::io;
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use axum_server::accept::Accept;
+use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
@@ -20,6 +24,9 @@ use super::proxies::TrustedProxies;
 const CONNECTIONS_MAX: usize = 1_024;
 /// The connection limit per site (IPv4 /24 or IPv6 /48), as a multiple of the limit per address.
 const SITE_FACTOR: usize = 4;
+
+/// Maximum number of tracked keys. Idle keys are evicted at this limit.
+const KEYS_MAX: usize = 65_536;
 
 #[derive(Clone)]
 pub(crate) struct ConnectionLimit {
@@ -117,6 +124,46 @@ fn truncate_to_prefix(address: IpAddr, bits_v4: u8, bits_v6: u8) -> IpNet {
     IpNet::new_assert(address, if address.is_ipv4() { bits_v4 } else { bits_v6 }).trunc()
 }
 
+pub(crate) struct RateLimit<K: Hash + Eq + Clone>(DefaultKeyedRateLimiter<K>);
+
+/// A sustained rate with a burst size. Use only in constants, where a zero argument is a compile error.
+pub(crate) const fn build_rate_quota(per_second: u32, burst: u32) -> Quota {
+    let per_second = NonZeroU32::new(per_second).expect("a rate is above zero");
+    Quota::per_second(per_second).allow_burst(NonZeroU32::new(burst).expect("a burst is above zero"))
+}
+
+impl<K: Hash + Eq + Clone> RateLimit<K> {
+    pub(crate) fn new(quota: Quota) -> Self {
+        Self(RateLimiter::keyed(quota))
+    }
+
+    /// Takes one token; `false` if there is none, or if there are too many keys to track.
+    pub(crate) fn try_acquire(&self, key: &K) -> bool {
+        if self.0.len() >= KEYS_MAX {
+            self.0.retain_recent();
+        }
+        self.0.len() < KEYS_MAX && self.0.check_key(key).is_ok()
+    }
+}
+
+/// One semaphore for each key. Keys are never evicted: they come from accounts, which outsiders cannot create.
+pub struct KeyedSemaphore<K> {
+    permits_each: usize,
+    semaphores: Mutex<HashMap<K, Arc<Semaphore>>>,
+}
+
+impl<K: Eq + Hash> KeyedSemaphore<K> {
+    /// Each key gets `permits_each` permits.
+    pub fn new(permits_each: usize) -> Self {
+        Self { permits_each, semaphores: Mutex::default() }
+    }
+
+    pub fn get_or_create(&self, key: K) -> Arc<Semaphore> {
+        let mut semaphores = self.semaphores.lock();
+        semaphores.entry(key).or_insert_with(|| Arc::new(Semaphore::new(self.permits_each))).clone()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
@@ -177,5 +224,22 @@ mod tests {
         assert_ne!(site("2001:db8:1::1"), site("2001:db8:2::1"));
         assert_eq!(site("192.0.2.1"), site("192.0.2.200"));
         assert_ne!(site("2001:db8:1::"), client("2001:db8:1::"), "a site and a client must be counted apart");
+    }
+
+    #[test]
+    fn each_key_has_its_own_burst() {
+        let limit = RateLimit::new(build_rate_quota(1, 3));
+        assert_eq!([0; 4].map(|_| limit.try_acquire(&"a")), [true, true, true, false]);
+        assert!(limit.try_acquire(&"b"));
+    }
+
+    #[test]
+    fn each_key_has_its_own_permits() {
+        let permits = KeyedSemaphore::new(2);
+        let semaphores = [0; 2].map(|_| permits.get_or_create("a").try_acquire_owned().unwrap());
+        assert!(permits.get_or_create("a").try_acquire_owned().is_err(), "a place too many");
+        assert!(permits.get_or_create("b").try_acquire_owned().is_ok());
+        drop(semaphores);
+        assert!(permits.get_or_create("a").try_acquire_owned().is_ok(), "a place is lost");
     }
 }

@@ -30,7 +30,7 @@ const SELF_SIGNED_LIFE_S: u64 = 5 * 365 * SECONDS_PER_DAY;
 
 /// Certificate chain, leaf first, and the leaf's key.
 pub(super) struct ServerTlsIdentity {
-    pub(super) chain: Vec<CertificateDer<'static>>,
+    chain: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
 }
 

@@ -7,7 +7,6 @@
 mod allow_list;
 mod error;
 mod fallback;
-mod secret;
 mod settings;
 mod stream;
 
@@ -28,9 +27,8 @@ use fallback::{WithFallback, may_be_rejected_hello};
 pub use allow_list::{AllowList, deserialise_networks};
 pub use error::OutboundError;
 pub use ipnet::IpNet;
-pub use secret::{SecretError, read_secret};
 pub(crate) use settings::pinned_tls_config;
-pub use settings::{EgressSettings, deserialise_label};
+pub use settings::{EgressSettings, SecretError, deserialise_label, read_secret};
 pub use stream::{TlsEndpoint, TlsStream};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -59,7 +59,7 @@ impl TlsEndpoint {
     }
 
     /// Connects without TLS, for protocols that negotiate it (STARTTLS). Follow with [`TlsEndpoint::handshake`].
-    pub async fn connect_plain(&self) -> Result<TcpStream, OutboundError> {
+    async fn connect_plain(&self) -> Result<TcpStream, OutboundError> {
         let mut failure = OutboundError::Timeout;
         for address in self.allow_list.resolve_allowed_addresses(&self.name.to_str(), self.port).await? {
             match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {

@@ -131,7 +131,7 @@ impl EuropeMap {
     }
 
     /// Marks a position, given as longitude and latitude; `false` if it is outside the map.
-    pub fn add_point(&mut self, [longitude, latitude]: [f64; 2], tone: StatusTone, title: impl Into<String>) -> bool {
+    fn add_point(&mut self, [longitude, latitude]: [f64; 2], tone: StatusTone, title: impl Into<String>) -> bool {
         let (x, y) = project_onto_map(longitude, latitude);
         if is_on_map((x, y)) {
             self.focus = (x, y);

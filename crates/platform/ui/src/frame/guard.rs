@@ -16,15 +16,13 @@ use cresset_hub::activity::{Activity, Actor, Credential, Subject};
 use tower_http::catch_panic::CatchPanicLayer;
 use url::form_urlencoded::byte_serialize;
 
-use super::error::{PageError, PageResult};
 use super::form::FormFields;
+use super::http::{PageError, PageResult};
 use super::page::{Page, render_with_status};
 use super::posted::{Form, TypedText, run_form_to_its_end};
 use super::redirect::append_notice_id;
-use super::role::Role;
-use super::sessions::SecretPurpose;
-use super::site::ConsoleSite;
-use super::viewer::Viewer;
+use super::sessions::{Role, SecretPurpose};
+use super::viewer::{ConsoleSite, Viewer};
 
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
     connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; \

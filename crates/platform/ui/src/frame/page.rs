@@ -13,9 +13,9 @@ use cresset_gateway::{HubFeature, NavEntry, NavGroup};
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
-use super::error::PageError;
+use super::http::PageError;
 use super::pivot::{Pivot, PivotLinkCodec};
-use super::role::Role;
+use super::sessions::Role;
 
 /// The label under which a session's CSRF token is derived.
 pub(super) const FORM_TOKEN: &str = "form";
@@ -173,7 +173,7 @@ const LOGO: &str = include_str!("../../assets/logo.svg");
 pub struct Layout {
     /// A digest of the static files. Their URLs include it, so that browsers can cache them indefinitely.
     pub assets_version: String,
-    pub(super) navigation: Vec<NavEntry>,
+    navigation: Vec<NavEntry>,
     styles: Bytes,
 }
 

@@ -12,10 +12,9 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::OwnedMutexGuard;
 
-use super::error::{PageError, PageResult};
-use super::form::{FIELDS_MAX, FormFields};
+use super::form::{FIELDS_MAX, FormFields, OPENED, encode_version};
+use super::http::{PageError, PageResult};
 use super::submissions::{Claim, FormState};
-use super::version::{OPENED, encode_version};
 use super::viewer::Viewer;
 
 const FORM_BYTES_MAX: usize = 32 << 20;

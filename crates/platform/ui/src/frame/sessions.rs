@@ -1,4 +1,5 @@
-//! Sessions and one-time links. Only their digests are stored, so a leaked backup cannot be used to sign in.
+//! Sessions, the roles of their users, and one-time links. Only digests are stored, so a leaked backup cannot be used
+//! to sign in.
 
 use std::sync::Arc;
 
@@ -8,6 +9,7 @@ use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::{SignInMethod, derive_user_number};
 use cresset_hub::tables::{Table, TableRows};
+use cresset_policy::ClientKind;
 use data_encoding::BASE64URL_NOPAD;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -210,4 +212,28 @@ impl Sessions {
 
 fn derive_storage_key(purpose: SecretPurpose, secret: &SessionSecret) -> String {
     format!("{}{}", purpose.prefix(), secret.derive_for_label("stored"))
+}
+
+cresset_protocol::states! {
+    /// What an account may do in the console.
+    Role {
+        /// Sees the log, and no content.
+        Auditor = "Auditor",
+        /// A person of the hub's own organisation: sees every page, and the content that policy allows.
+        Analyst = "Analyst",
+        /// An analyst with permission to publish, who can also send and acknowledge alerts, and release and withdraw objects.
+        Operator = "Operator",
+    }
+}
+
+impl Role {
+    /// `None` for systems, constituents and officers, who cannot sign in.
+    pub fn from_account(account: &Account) -> Option<Self> {
+        match account.kind {
+            ClientKind::Person if account.publishes => Some(Self::Operator),
+            ClientKind::Person => Some(Self::Analyst),
+            ClientKind::Auditor => (!account.officer).then_some(Self::Auditor),
+            ClientKind::Organisation | ClientKind::Constituent | ClientKind::Anyone => None,
+        }
+    }
 }

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
-use super::error::{PageError, PageResult};
+use super::http::{PageError, PageResult};
 use super::pivot::fixed_nonce;
 use super::sessions::SecretPurpose;
 

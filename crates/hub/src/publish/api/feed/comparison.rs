@@ -1,18 +1,30 @@
 //! Compares an edition with the last one, and finds the signs of a broken download.
+//!
+//! It compares what other hubs can do with each value, and the meanings of the columns, which are kept from one edition
+//! to the next so that a changed layout is noticed.
 
-use cresset_interop::feed::{Edition, FeedColumn};
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use cresset_interop::feed::{
+    ColumnEffect, EDITION_MEDIA_TYPE, Edition, FEED_COLUMNS_MAX, FeedColumn, FeedHeader, FeedOptions, has_expired,
+};
+use cresset_interop::fields::states_pap_amber;
+use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Marking, Pap, Tlp};
+use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::columns;
-use super::tally::{TalliedValue, Tally};
 use crate::catalog::CurrentVersion;
 use crate::catalog::lineage::{self, LineageSource};
+use crate::catalog::ownership::load_release_tables;
 use crate::error::ServiceError;
-use crate::publish::response::FeedChange;
+use crate::publish::intake::normalise::load_or_create_uuid_secret;
+use crate::publish::response::{FeedChange, FeedCounts};
 use crate::publish::{PlannedPublish, Publisher};
+use crate::review::quality::LISTED_MAX;
 use crate::tables::Table;
 
 /// The edition that the hub serves; empty for a new feed.
@@ -45,7 +57,7 @@ impl LastEdition {
 
         Ok(Self {
             record,
-            columns: columns::load(service, &edition.uuid)?,
+            columns: load_columns(service, &edition.uuid)?,
             file: load_last_edition_file_flags(service, edition)?,
         })
     }
@@ -201,7 +213,7 @@ impl<'a> Comparison<'a> {
     fn describe_wider_layout(&self, change: &FeedChange) -> Option<String> {
         let header = &self.edition.header;
         if !self.releases_nothing
-            && let Some(column) = columns::find_lost_restriction(&self.last.columns, header)
+            && let Some(column) = find_lost_restriction(&self.last.columns, header)
         {
             return Some(format!(
                 "its layout has changed: it lacks the {} column `{}`",
@@ -214,7 +226,7 @@ impl<'a> Comparison<'a> {
         if change.added == 0 || change.kept + change.dropped == 0 {
             return None;
         }
-        let column = columns::find_new_values(&self.last.columns, header)?;
+        let column = find_new_values(&self.last.columns, header)?;
         Some(format!("its layout has changed: it has values in a new column `{}`", column.name.escape_debug()))
     }
 
@@ -237,7 +249,7 @@ impl<'a> Comparison<'a> {
         if change.dropped == 0 {
             return None;
         }
-        if let Some(column) = columns::find_lost_values(&self.last.columns, header) {
+        if let Some(column) = find_lost_values(&self.last.columns, header) {
             return Some(format!("its layout has changed: no values are read from `{}`", column.name.escape_debug()));
         }
         if max_drop < 100 && self.before.types.is_disjoint(&self.now.types) {
@@ -283,4 +295,232 @@ pub(super) fn save_edition_file_flags(service: &Publisher, edition: &Edition) ->
 fn is_blocked_by_withdrawal(service: &Publisher, record: &ObjectRecord) -> Result<bool, StoreError> {
     Ok(lineage::load_withdrawal_reason(&service.store, &LineageSource::from_record(record))?.is_some()
         && !service.suppressions.is_republication_allowed(&record.object.uuid, record.object.version))
+}
+
+impl Publisher {
+    /// The columns with which the next edition of a feed is read. `owner` is `None` for the operators' feeds.
+    pub fn load_feed_columns(
+        &self,
+        feed: &FeedOptions,
+        owner: Option<ObjectUuid>,
+    ) -> Result<Vec<FeedColumn>, ServiceError> {
+        Ok(load_columns(self, &feed.derive_uuid(&load_or_create_uuid_secret(self)?, owner))?)
+    }
+}
+
+fn load_columns(service: &Publisher, feed: &ObjectUuid) -> Result<Vec<FeedColumn>, StoreError> {
+    let Some(row) = Table::FeedColumns.open(&service.store).get(feed.hyphenated())? else { return Ok(Vec::new()) };
+    serde_json::from_slice(&row).map_err(|_| StoreError::Inconsistent { what: "columns of a feed" })
+}
+
+/// Stores the columns of an accepted edition. An empty one says nothing about them.
+pub(super) fn save_columns(
+    service: &Publisher,
+    sender: FeedPublisher,
+    earlier: &[FeedColumn],
+    edition: &Edition,
+) -> Result<(), ServiceError> {
+    if edition.values.is_empty() {
+        return Ok(());
+    }
+
+    // A section states its choices each time, and one that is deleted from it must end.
+    let header = &edition.header;
+    let mut columns = header.columns.clone();
+    if matches!(sender, FeedPublisher::Connector) {
+        for column in columns.iter_mut().filter(|column| column.is_chosen && !earlier.contains(column)) {
+            column.is_chosen = false;
+            column.is_configured = true;
+        }
+    }
+
+    if header.has_optional_columns {
+        let absent = earlier.iter().filter(|column| find(&header.columns, column).is_none());
+        columns.extend(absent.filter(|column| column.effect != ColumnEffect::Restricts).cloned());
+    }
+    columns.truncate(FEED_COLUMNS_MAX);
+
+    if columns != earlier {
+        Table::FeedColumns.open(&service.store).set_json(edition.uuid.hyphenated(), &columns)?;
+    }
+    Ok(())
+}
+
+/// A column that kept rows back, and that the edition has under no name.
+fn find_lost_restriction<'c>(earlier: &'c [FeedColumn], header: &FeedHeader) -> Option<&'c FeedColumn> {
+    earlier.iter().filter(|column| column.effect == ColumnEffect::Restricts).find(|column| {
+        let is_overridden = find(&header.columns, column).is_some_and(|now| now.is_chosen);
+        let count = |columns: &[FeedColumn]| columns.iter().filter(|other| other.meaning == column.meaning).count();
+        !is_overridden && count(&header.columns) < count(earlier)
+    })
+}
+
+/// A column from which values are read for the first time, without the publisher's word.
+fn find_new_values<'c>(earlier: &[FeedColumn], header: &'c FeedHeader) -> Option<&'c FeedColumn> {
+    if earlier.is_empty() {
+        return None;
+    }
+    let mut guessed = header.columns.iter().filter(|column| column.has_values() && !column.is_chosen);
+    guessed.find(|column| !find(earlier, column).is_some_and(FeedColumn::has_values))
+}
+
+/// A column from which values are no longer read, without the publisher's word.
+fn find_lost_values<'c>(earlier: &'c [FeedColumn], header: &FeedHeader) -> Option<&'c FeedColumn> {
+    earlier.iter().filter(|column| column.has_values()).find(|column| match find(&header.columns, column) {
+        Some(now) => !now.has_values() && !now.is_chosen,
+        None => !header.has_optional_columns,
+    })
+}
+
+fn find<'c>(columns: &'c [FeedColumn], wanted: &FeedColumn) -> Option<&'c FeedColumn> {
+    columns.iter().find(|column| column.name == wanted.name)
+}
+
+struct TalliedValue {
+    marking: Marking,
+    /// Whether some other hub gets it.
+    is_released: bool,
+    /// Whether it was read as a valid indicator of an attacker, whatever its labels allow.
+    is_indicator: bool,
+    is_blockable: bool,
+}
+
+/// The values of one edition.
+#[derive(Default)]
+struct Tally {
+    values: HashMap<ObjectUuid, TalliedValue>,
+    /// The marking of the list as a whole.
+    marking: Option<Marking>,
+    /// The types of its indicators.
+    types: BTreeSet<String>,
+    states_pap_amber: bool,
+}
+
+impl Tally {
+    fn from_plan(service: &Publisher, planned: &PlannedPublish) -> Self {
+        let units = &planned.parsed.object.units;
+        let mut released = vec![false; units.len()];
+        for position in planned.plan.views.iter().flat_map(|view| &view.units) {
+            if let Some(is_released) = released.get_mut(*position as usize) {
+                *is_released = true;
+            }
+        }
+
+        // The quality checks have looked for benign values already, up to a limit.
+        let guarded = planned.quality.guarded.iter().map(|value| value.position);
+        let found: Vec<usize> = guarded.chain(planned.quality.listed.iter().map(|value| value.position)).collect();
+        let is_complete = found.len() < LISTED_MAX;
+        let found = HashSet::<usize>::from_iter(found);
+        Self::from_units(service, units, Some(&released), &|position, _| !is_complete || found.contains(&position))
+    }
+
+    /// Tallies a stored edition from its `view`. Values that are blockable in `next` are known not to be benign.
+    fn from_stored(
+        service: &Publisher,
+        record: Option<&ObjectRecord>,
+        view: Option<VerifiedView>,
+        next: &Self,
+    ) -> Result<Self, ServiceError> {
+        let (Some(record), Some(view)) = (record, view) else { return Ok(Self::default()) };
+
+        let released: Option<Vec<bool>> = load_release_tables(&service.catalog, record)?.first().map(|table| {
+            let classes: BTreeSet<u32> =
+                table.groups_of_recipients().into_keys().flat_map(|given| given.into_keys()).collect();
+            table.unit_classes().map(|class| classes.contains(&class)).collect()
+        });
+
+        // A copy that came back from another hub has only the units that were released.
+        let released = released.filter(|released| released.len() == view.units().len());
+        Ok(Self::from_units(service, view.units(), released.as_deref(), &|_, uuid| !next.is_blockable(uuid)))
+    }
+
+    fn from_units(
+        service: &Publisher,
+        units: &Units,
+        released: Option<&[bool]>,
+        may_be_benign: &dyn Fn(usize, &ObjectUuid) -> bool,
+    ) -> Self {
+        let schema = service.catalog.formats.schema(EDITION_MEDIA_TYPE);
+        let guard = service.benign.get_or_rebuild_guard();
+        let now = service.log.now().0;
+        let mut tally = Self {
+            values: HashMap::with_capacity(units.len()),
+            marking: units.first().map(|container| container.marking.clone()),
+            types: BTreeSet::new(),
+            states_pap_amber: units.markings().any(|marking| marking.pap == Pap::Amber)
+                && states_pap_amber(schema, units),
+        };
+
+        for (position, unit) in units.iter().enumerate() {
+            let (UnitKind::Attribute, Some(uuid), Some(_)) = (unit.kind, unit.uuid, schema.value(&unit)) else {
+                continue;
+            };
+            let is_attackers = unit.marking.identifier_role.is_none_or(|role| role == IdentifierRole::Attacker);
+            let is_released = match released {
+                Some(released) => released.get(position) == Some(&true),
+                None => is_attackers && unit.marking.held.is_none(),
+            };
+
+            let is_benign = is_released && may_be_benign(position, &uuid) && guard.check_unit(schema, &unit).is_some();
+            let is_indicator = is_attackers && !is_benign && schema.is_for_detection(&unit) && !has_expired(&unit, now);
+            if is_indicator && !tally.types.contains(&unit.type_name) {
+                tally.types.insert(unit.type_name.clone());
+            }
+
+            // Without a stated PAP, each hub applies its own default.
+            let is_blockable = is_indicator && is_released && tally.stated_pap(&unit.marking) <= Some(Pap::Green);
+            tally
+                .values
+                .insert(uuid, TalliedValue { marking: unit.marking.clone(), is_released, is_indicator, is_blockable });
+        }
+        tally
+    }
+
+    /// The PAP of a marking in this edition, unless it is only the default.
+    fn stated_pap(&self, marking: &Marking) -> Option<Pap> {
+        (marking.pap != Pap::Amber || self.states_pap_amber).then_some(marking.pap)
+    }
+
+    fn is_blockable(&self, value: &ObjectUuid) -> bool {
+        self.values.get(value).is_some_and(|value| value.is_blockable)
+    }
+
+    fn count(&self, is_counted: fn(&TalliedValue) -> bool) -> usize {
+        self.values.values().filter(|value| is_counted(value)).count()
+    }
+
+    fn to_counts(&self, ignored_lines: usize) -> FeedCounts {
+        let blockable = self.count(|value| value.is_blockable);
+        let held = self.count(|value| !value.is_released);
+        FeedCounts { blockable, held, ignored: ignored_lines.saturating_add(self.values.len() - blockable - held) }
+    }
+}
+
+/// Who publishes an edition. Each organisation has its own feed names, and so have the operators.
+#[derive(Clone, Copy, Debug)]
+pub enum FeedPublisher {
+    /// An operator with this Unix user.
+    Operator(Option<u32>),
+    /// A connector, which shares the operators' feed names.
+    Connector,
+    /// An account of this organisation.
+    Organisation(ObjectUuid),
+}
+
+impl FeedPublisher {
+    /// The Unix user, if an operator publishes.
+    pub(super) fn user(self) -> Option<u32> {
+        match self {
+            Self::Operator(user) => user,
+            Self::Connector | Self::Organisation(_) => None,
+        }
+    }
+
+    /// The organisation, if one of its accounts publishes.
+    pub(in crate::publish) fn organisation(self) -> Option<ObjectUuid> {
+        match self {
+            Self::Organisation(organisation) => Some(organisation),
+            Self::Operator(_) | Self::Connector => None,
+        }
+    }
 }

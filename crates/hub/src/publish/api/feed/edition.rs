@@ -13,9 +13,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::ObjectRecord;
 
-use super::columns;
-use super::comparison::{Comparison, Doubt, LastEdition, save_edition_file_flags};
-use super::sender::FeedPublisher;
+use super::comparison::{self, Comparison, Doubt, FeedPublisher, LastEdition, save_edition_file_flags};
 use crate::catalog::ownership::load_own_versions;
 use crate::error::ServiceError;
 use crate::order::PublishParameters;
@@ -350,7 +348,7 @@ impl Submission {
     /// Stores what the next edition is read and compared with.
     fn remember(&self, service: &Publisher, response: &PublishResponse) -> Result<(), ServiceError> {
         save_edition_file_flags(service, &self.edition)?;
-        columns::save(service, self.sender, &self.last.columns, &self.edition)?;
+        comparison::save_columns(service, self.sender, &self.last.columns, &self.edition)?;
 
         let label = self.edition.label.or(parse_intake_options(self.query.label.as_deref(), None)?.label);
         let confirmed = if self.edition.unread_text == Some(UnreadText::Confirmed) { label } else { None };

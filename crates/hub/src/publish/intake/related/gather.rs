@@ -3,24 +3,34 @@
 //! Documents from the same owner or the operators have full effect. Other owners can only add restrictions, and only through an id
 //! that they published first, or a statement about an object that predates its publication. Nobody can therefore force the
 //! withdrawal of another owner's object by reusing its id.
+//!
+//! The documents of other hubs that a STIX document quotes become its inputs, so that it goes when they do. A reference
+//! alone is no quotation, or one hub could withdraw another's report that merely cites it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
+use cresset_interop::observable::of_unit_in;
+use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_interop::stix::graph::{Graph, Link, LinkVariant, MarkingContext, Node, Relation, StoredObjectTrust};
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 
 use super::cache::{IdSet, OpenedStixDocument};
-use super::lookup::{FirstStoredAt, StixDocumentHandle, StixLookup, VisitControl, open_stored_document};
-use super::rows;
+use super::lookup::{self, FirstStoredAt, StixDocumentHandle, StixLookup, VisitControl, open_stored_document};
+use crate::catalog::lineage::LineageSource;
 use crate::catalog::ownership::Owner;
+use crate::catalog::{Query, SearchTerm};
 use crate::publish::Publisher;
 
 /// Maximum documents opened for copies of one id, per class and variant.
 const COPIES_MAX: usize = 4;
 /// Maximum documents, and objects in each, read for references to one id, per class and variant.
 const NAMERS_MAX: usize = 16;
+
+/// Maximum stored documents that are opened for one new document.
+const CANDIDATES_MAX: usize = 256;
 
 /// Documents with the links that they were found by.
 type DependencyDocuments = BTreeMap<ObjectUuid, (Rc<StixDocumentHandle>, BTreeSet<Link>)>;
@@ -202,7 +212,7 @@ impl ContextCollector<'_, '_, '_> {
         self.add_documents(found)?;
 
         for definition in &self.definitions {
-            if let Some(tlp) = rows::load_reviewed_marking_tlp(&self.lookup.service.store, definition)? {
+            if let Some(tlp) = lookup::load_reviewed_marking_tlp(&self.lookup.service.store, definition)? {
                 self.context.add_answer(definition, tlp);
             }
         }
@@ -351,4 +361,45 @@ fn document_limit_for_link(link: &Link) -> usize {
 
 fn is_version_link(link: &Link) -> bool {
     matches!(link.relation, Relation::Has(_) | Relation::Received)
+}
+
+/// The other hubs' documents of which `object` names an object and repeats a value.
+pub(in crate::publish) fn find_quoted_documents(
+    service: &Publisher,
+    object: &CtiObject,
+) -> Result<BTreeSet<LineageSource>, StoreError> {
+    let schema = service.catalog.formats.schema(STIX_MEDIA_TYPE);
+    let (mut named, mentioned) = Graph::of(&object.units).find_quotations(schema, &object.units);
+    if named.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+
+    let terms = vec![named.iter().copied().map(SearchTerm::Element).collect()];
+    let query = Query { format: Some(STIX_MEDIA_TYPE.to_owned()), terms, ..Query::default() };
+    let mut candidates = Vec::new();
+    for record in service.catalog.scan(&query).take(CANDIDATES_MAX) {
+        let record = record?;
+        let since = service.catalog.load_version_history(&record.object.uuid)?.first().map(|first| first.stored);
+        candidates.push((since, record));
+    }
+
+    // Several hubs may pass on a vendor's object. An id then means this hub's own copy, or else the first one.
+    candidates.sort_by_key(|(since, record)| (record.origin != service.me, *since));
+
+    let mut quoted = BTreeSet::new();
+    for (_, record) in candidates {
+        let Some(stored) = open_stored_document(service, &record)? else { continue };
+
+        // An observable's id follows from its value, so it belongs to nobody.
+        let mut is_named = false;
+        for node in stored.graph.nodes().filter(|node| !node.is_shared()) {
+            is_named |= named.remove(&node.uuid);
+        }
+
+        let is_repeated = || stored.units.iter().any(|unit| !of_unit_in(schema, &unit).is_disjoint(&mentioned));
+        if is_named && record.origin != service.me && is_repeated() {
+            quoted.insert(LineageSource::from_record(&record));
+        }
+    }
+    Ok(quoted)
 }

@@ -1,20 +1,24 @@
 //! Finds and opens STIX documents by the ids that they contain or reference.
+//!
+//! Two rows belong to them: review answers about marking definitions, and which objects have their own marking. Neither
+//! holds content.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
 use cresset_interop::stix::STIX_MEDIA_TYPE;
-use cresset_interop::stix::graph::{Graph, Link, LinkVariant};
+use cresset_interop::stix::graph::{self, Graph, Link, LinkVariant};
 use cresset_policy::Overrides;
-use cresset_protocol::ids::{LeafIndex, ObjectUuid, UnixSeconds};
-use cresset_provenance::StoreError;
+use cresset_protocol::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
+use cresset_provenance::{Store, StoreError};
 
 use super::cache::{IdSet, OpenedStixDocument};
-use super::rows;
 use crate::catalog::ownership::Owner;
 use crate::publish::Publisher;
+use crate::tables::Table;
 
 /// When the first version of a document was stored, and its log index.
 pub(crate) type FirstStoredAt = (UnixSeconds, LeafIndex);
@@ -325,5 +329,45 @@ pub(crate) fn apply_operator_label(
     let object = record.object;
     let audit = service.store.logs.audit_part(&object.log, object.index)?;
     let label = audit.and_then(|audit| Overrides::of_record(&audit.audit)?.label);
-    Ok(graph.with_label(label, &rows::load_self_marked_positions(&service.store, &object.uuid, object.version)?))
+    Ok(graph.with_label(label, &load_self_marked_positions(&service.store, &object.uuid, object.version)?))
+}
+
+/// Key for the positions of objects whose own marking is identical to the label that the publisher added to others.
+fn self_marked_row_name(uuid: &ObjectUuid, version: ObjectVersion) -> String {
+    format!("{}/{}", uuid.hyphenated(), version.0)
+}
+
+pub(super) fn load_reviewed_marking_tlp(store: &Store, definition: &ObjectUuid) -> Result<Option<Tlp>, StoreError> {
+    let row = Table::ReviewedMarkings.open(store).get(definition.hyphenated())?;
+    Ok(row.and_then(|row| Tlp::ALL.into_iter().find(|tlp| tlp.label().as_bytes() == row)))
+}
+
+pub(crate) fn set_reviewed_marking_tlp(
+    store: &Store,
+    definition: &ObjectUuid,
+    tlp: Option<Tlp>,
+) -> Result<(), StoreError> {
+    Table::ReviewedMarkings.open(store).commit(definition.hyphenated(), tlp.map(|tlp| tlp.label().as_bytes().to_vec()))
+}
+
+fn load_self_marked_positions(
+    store: &Store,
+    uuid: &ObjectUuid,
+    version: ObjectVersion,
+) -> Result<BTreeSet<u32>, StoreError> {
+    let row = Table::SelfMarked.open(store).get(self_marked_row_name(uuid, version))?.unwrap_or_default();
+    Ok(row.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect())
+}
+
+/// Writes the [`self_marked_positions_row_key`] of each document that needs one.
+pub(in crate::publish) fn record_self_marked_objects(store: &Store, native: &[u8]) -> Result<(), StoreError> {
+    if !graph::may_have_label(native) {
+        return Ok(());
+    }
+    // A document that does not parse is refused when it is planned.
+    for (uuid, version, positions) in graph::documents(native).into_iter().flatten().filter_map(graph::self_marked) {
+        let row: Vec<u8> = positions.into_iter().flat_map(u32::to_be_bytes).collect();
+        Table::SelfMarked.open(store).set(self_marked_row_name(&uuid, version), &row)?;
+    }
+    Ok(())
 }

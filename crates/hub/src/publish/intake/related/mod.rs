@@ -10,9 +10,7 @@ pub(in crate::publish) mod cache;
 pub(in crate::publish) mod dependents;
 mod gather;
 pub(in crate::publish) mod lookup;
-mod quoted;
 mod resent;
-pub(in crate::publish) mod rows;
 #[cfg(test)]
 mod tests;
 
@@ -32,9 +30,9 @@ use cache::OpenedStixDocument;
 use lookup::StixLookup;
 
 pub(crate) use cache::PropagationState;
-pub(in crate::publish) use quoted::find_quoted_documents;
+pub(in crate::publish) use gather::find_quoted_documents;
+pub(in crate::publish) use lookup::record_self_marked_objects;
 pub(in crate::publish) use resent::{reassign_reused_uuids, renumber_resubmitted_documents};
-pub(in crate::publish) use rows::record_self_marked_objects;
 
 /// Whether the documents of a format depend on each other.
 pub(in crate::publish) fn format_has_cross_document_dependencies(format: &dyn Format) -> bool {
@@ -67,7 +65,7 @@ pub(in crate::publish) fn strip_inherited_markings(
 }
 
 /// Parses and marks each document in the context of the request's other documents and the stored ones, except those in `without`.
-pub(in crate::publish) fn parse_and_mark_stix(
+pub(super) fn parse_and_mark_stix(
     service: &Publisher,
     engine: &Engine,
     native: &[u8],

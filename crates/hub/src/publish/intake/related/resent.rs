@@ -20,8 +20,8 @@ use cresset_provenance::objects::ObjectStatus;
 use super::lookup::open_stored_document;
 use crate::catalog::VERSION_STEP;
 use crate::order::EventAmendments;
+use crate::publish::intake::identity::was_version_assigned_locally;
 use crate::publish::intake::marking;
-use crate::publish::intake::numbering::was_version_assigned_locally;
 use crate::publish::{PublishError, Publisher};
 use crate::review;
 

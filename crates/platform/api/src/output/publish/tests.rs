@@ -1,7 +1,7 @@
 use cresset_hub::publish::response::{
     DeliveryMethod, HeldUnit, HubRelease, PublishedView, RuleDescription, UnclearUnits, UnitLabel,
 };
-use cresset_hub::review::quality::report::{GuardedValue, ListedValue, QualityGap};
+use cresset_hub::review::quality::{GuardedValue, ListedValue, QualityGap};
 
 use super::*;
 

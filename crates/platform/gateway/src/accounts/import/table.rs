@@ -1,5 +1,7 @@
 //! The cells of a table of accounts, by column.
 
+use std::fmt::Display;
+
 use cresset_interop::spreadsheet::heading_key;
 use cresset_interop::{Row, read_rows};
 
@@ -21,11 +23,11 @@ pub(super) struct RowError {
     pub(super) line: usize,
     /// The column number, starting at 1.
     pub(super) column: Option<usize>,
-    pub(super) reason: String,
+    reason: String,
 }
 
 impl RowError {
-    pub(super) fn new(line: usize, reason: impl std::fmt::Display) -> Self {
+    pub(super) fn new(line: usize, reason: impl Display) -> Self {
         Self { line, column: None, reason: reason.to_string() }
     }
 }
@@ -40,7 +42,7 @@ pub(super) struct AccountImportCell<'t> {
 }
 
 impl AccountImportCell<'_> {
-    pub(super) fn row_error(&self, reason: impl std::fmt::Display) -> RowError {
+    pub(super) fn row_error(&self, reason: impl Display) -> RowError {
         RowError { line: self.line, column: Some(self.number), reason: reason.to_string() }
     }
 }
