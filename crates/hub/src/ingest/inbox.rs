@@ -62,7 +62,7 @@ fn load_due_rows(
     let mut due = ingest.store.queues.due_inbox(ingest.log.confirmed_now(), ROUND + queue.len())?;
     due.retain(|(log, index, _)| !queue.holds(&LeafPosition { log: *log, index: *index }));
     let snapshot = ingest.membership.snapshot();
-    due.retain(|(log, index, _)| !is_blocked(&snapshot, log, *index));
+    due.retain(|(log, index, _)| !is_blocked(&snapshot, ingest.me, log, *index));
     Ok(due)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Start reading at `receive_envelopes`, whose file lists the steps and what is refused.
 //!
-//! Objects of a hub that this hub's operators have blocked still arrive through other hubs. They wait in the inbox,
+//! Objects of a hub that is blocked here, or suspended by the quorum, still arrive through other hubs. They wait in the inbox,
 //! unopened. So do those that a quarantine covers, except for the notices that `restrictions.rs` finds among them.
 //! Their rows stay due and are skipped, so lifting the block is enough to admit them. Withdrawals are read from the
 //! log, and do not wait.
@@ -26,6 +26,7 @@ use cresset_crypto::envelope::OpenError;
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, HubId, KeyPeriod, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::membership::roster::HubStatus;
 use cresset_provenance::chunks::BaseUnits;
 use cresset_provenance::large::{CiphertextReader, SpooledBytes};
 use cresset_provenance::{ProcessedLeaf, Store, StoreError};
@@ -37,7 +38,7 @@ use zeroize::Zeroizing;
 use crate::catalog::Catalog;
 use crate::counted_lock::{CountedLock, CountedLockGuard};
 use crate::log::LocalLog;
-use crate::membership::{HubBlockReason, Membership, MembershipSnapshot};
+use crate::membership::{Membership, MembershipSnapshot};
 use crate::policy::PolicyService;
 use crate::review::ReviewQueue;
 use crate::review::not_accepted::NotAcceptedCounts;
@@ -266,14 +267,17 @@ impl ReceiveError {
     }
 }
 
-/// Whether a leaf is from a blocked member, or in quarantine. What a former member has published is left to policy, which refuses it.
-fn is_blocked(snapshot: &MembershipSnapshot, log: &LogId, index: LeafIndex) -> bool {
-    if snapshot.barred.is_empty() && snapshot.quarantines.is_empty() {
+/// Whether another hub's leaf waits for the end of a suspension by the quorum, a block or a quarantine. These states pass, and a
+/// refusal would be final. What a former member has published is left to policy, which refuses it.
+fn is_blocked(snapshot: &MembershipSnapshot, me: HubId, log: &LogId, index: LeafIndex) -> bool {
+    let Some(origin) = snapshot.roster.hub_by_log(log) else { return false };
+    if origin.id == me || !origin.status.in_standing() {
         return false;
     }
-    let Some(origin) = snapshot.roster.hub_by_log(log) else { return false };
-    let is_hub_blocked = matches!(snapshot.barred.get(&origin.id), Some(HubBlockReason::Blocked(_)));
-    origin.status.in_standing() && (is_hub_blocked || snapshot.is_quarantined(&origin.id, log, index))
+
+    origin.status == HubStatus::Suspended
+        || snapshot.blocks.iter().any(|block| block.hub == origin.id && block.covers(log, index))
+        || snapshot.is_quarantined(&origin.id, log, index)
 }
 
 /// Whether an envelope must wait for the end of a block.
@@ -282,5 +286,5 @@ fn is_deferred_by_sender_block(ingest: &IngestService, received: &ReceivedEnvelo
     // A direct delivery needs a session, so it came before the block. In a quarantine it is stored, and set aside.
     received.leaf.kind != LeafKind::KeyGrant
         && !matches!(received.arrival, ArrivalRoute::Delivered | ArrivalRoute::Notice)
-        && is_blocked(&ingest.membership.snapshot(), &received.log, received.index)
+        && is_blocked(&ingest.membership.snapshot(), ingest.me, &received.log, received.index)
 }

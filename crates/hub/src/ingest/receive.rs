@@ -18,15 +18,14 @@
 //!
 //! - **Failed**, without a receipt: an envelope that does not match its header or its leaf's kind, or does not decrypt.
 //! - **Refused**, and not stored as an object: a view that does not verify, has a classification mark, is denied by the
-//!   ingress policy (as is every origin that the roster does not list as active; one officer's temporary suspension does
-//!   not count here), has too many different markings, has an erased value that
+//!   ingress policy (as is every origin that has left or was removed), has too many different markings, has an erased value that
 //!   cannot be removed, or was dropped by a reviewer before. So is a malformed or oversized patch or contact card.
 //! - **Held** for review, and not served: a view from a forked log, with another hub's UUID, with other content for a
 //!   stored version, with an inconsistent marking, too many units, an unusable format or an unproven origin in a partner
 //!   consortium, one with a file that cannot be searched for erased values, one under embargo, and one for which the policy demands a review. A conflict is found first, so such a view
 //!   is held even if the ingress policy or the limit on markings would refuse it. A view that is already superseded
 //!   gets no review case, and stays hidden.
-//! - **Retried** later: an envelope whose key or roster is missing, whose log is not in the roster, whose origin is blocked
+//! - **Retried** later: an envelope whose key or roster is missing, whose log is not in the roster, whose origin is blocked or suspended by the quorum
 //!   (except key grants and direct deliveries), for which the review queue
 //!   has no room, or that needs a later software version.
 //! - **Skipped**: what is withdrawn, erased, known or addressed to others, and everything while this hub is leaving.
