@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use cresset_protocol::ids::{LogId, UnixSeconds};
 use cresset_protocol::log::leaf::LeafKind;
 
+use crate::anchor::{Replica, Replicas};
 use crate::context::ReplayContext;
+use crate::events::STALE_SECONDS;
 use crate::formatting::format_rfc3339;
 use crate::log::{LogReplay, ReplaysByLog};
 use crate::membership::find_log_entry;
-use crate::replicas::{Replica, Replicas};
-use crate::silence::STALE_SECONDS;
 use crate::verdict::{Findings, Verdict};
 
 /// Checks that the auditor was given all of each log under audit, since a hub could hide an entry by cutting its

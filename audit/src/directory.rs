@@ -212,9 +212,7 @@ impl JoinedSource for JoinedFiles {
         let Some(archive) = self.unlisted.get(path) else { return Ok(None) };
         match TarBundle::open(archive) {
             Ok(archive) => archive.read(path, bytes_max).map(Some),
-            Err(_) => {
-                Err(SourceError::Io { path: format_archive_name(archive), kind: std::io::ErrorKind::InvalidData })
-            }
+            Err(_) => Err(SourceError::Io { path: format_archive_name(archive), kind: io::ErrorKind::InvalidData }),
         }
     }
 }

@@ -6,7 +6,7 @@ use cresset_protocol::ids::{LogId, ObjectUuid, ObjectVersion};
 use serde::Serialize;
 
 /// Maximum number of objects in a report. Further ones are only counted.
-pub const JOURNEYS_MAX: usize = 10_000;
+const JOURNEYS_MAX: usize = 10_000;
 /// Maximum number of steps in a journey. Further ones are only counted.
 pub const STEPS_MAX: usize = 512;
 

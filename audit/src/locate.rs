@@ -1,6 +1,7 @@
 //! Resolves a command-line path to a bundle, or to a usage error with a hint.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
@@ -129,7 +130,7 @@ pub(crate) fn parse_scheduled_name(path: &Path) -> Option<(&str, u64)> {
 
 /// Opens the bundle directory or tar archive at `path`. For anything else, the error says what to do instead.
 pub(crate) fn open_bundle_source(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
-    let metadata = std::fs::metadata(path).map_err(|error| convert_io_to_usage_error(path, &error))?;
+    let metadata = fs::metadata(path).map_err(|error| convert_io_to_usage_error(path, &error))?;
 
     if metadata.is_dir() {
         return open_directory(path);
@@ -159,7 +160,7 @@ pub(crate) fn open_bundle_source(path: &Path) -> Result<Box<dyn BundleSource>, A
 
 /// Opens a directory as a bundle, if it has a manifest.
 fn open_directory(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError> {
-    match std::fs::symlink_metadata(path.join(MANIFEST_PATH)) {
+    match fs::symlink_metadata(path.join(MANIFEST_PATH)) {
         Ok(_) => Ok(Box::new(DirectoryBundle::new(path))),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let cause = format!("is not a bundle: it has no {MANIFEST_PATH}");
@@ -199,7 +200,7 @@ fn suggest_bundle_path(path: &Path) -> String {
         return format!("name the bundles in it: {}", below.join(" "));
     }
 
-    let absolute = std::fs::canonicalize(path).unwrap_or_default();
+    let absolute = fs::canonicalize(path).unwrap_or_default();
     match absolute.ancestors().find(|parent| parent.join(MANIFEST_PATH).is_file()) {
         Some(bundle) => format!("name the whole bundle: {}", bundle.display()),
         None if path.join("logs").is_dir() => "the export or the copy was interrupted: get the bundle again".to_owned(),
@@ -208,7 +209,7 @@ fn suggest_bundle_path(path: &Path) -> String {
 }
 
 fn find_bundles_below(directory: &Path, depth: usize, found: &mut Vec<String>) {
-    let Ok(entries) = std::fs::read_dir(directory) else { return };
+    let Ok(entries) = fs::read_dir(directory) else { return };
     for entry in entries.flatten().take(ENTRIES_MAX) {
         let path = entry.path();
         if path.join(MANIFEST_PATH).is_file() {

@@ -1,16 +1,29 @@
-//! Tracks the policy in force along a log, and checks that each decision used it.
+//! Checks release decisions against policy: tracks the policy in force along a log, re-evaluates each RELEASE's
+//! decision table (the logged policy inputs and results), and compares the inputs with the roster and the views.
 
-use cresset_policy::{BundleSet, Layer};
-use cresset_protocol::ids::PolicyDigest;
+use cresset_policy::release::ReleaseError;
+use cresset_policy::replay::{ReplayResult, replay};
+use cresset_policy::{BundleSet, HubPrincipal, Interventions, Lane, Layer, ReleaseAudit};
+use cresset_protocol::codec;
+use cresset_protocol::ids::{HubId, LeafIndex, PolicyDigest, UnixSeconds};
+use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
+use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::public::PolicyShare;
+use cresset_protocol::log::record::{AuditPart, Opening};
 use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::roster::{HubEntry, HubStatus};
+use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde::Serialize;
+use sha2::{Digest, Sha256};
 
-use crate::formatting::sanitise_for_terminal;
+use crate::bundle::AUDIT_FRAME_BYTES;
+use crate::formatting::{format_error, sanitise_for_terminal};
+use crate::verdict::Verdict;
+use crate::views::OpenRelease;
 
 /// Maximum number of policy changes reported per log. Further ones are only counted.
-pub const POLICIES_MAX: usize = 1_000;
+const POLICIES_MAX: usize = 1_000;
 
 /// A policy that came into force.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -91,4 +104,240 @@ impl std::fmt::Display for PolicyInForce {
         let names = self.bundles.iter().map(|bundle| bundle.name.as_deref().unwrap_or(&bundle.digest));
         f.write_str(&names.collect::<Vec<_>>().join(", "))
     }
+}
+
+/// How many seconds a decision may be dated after its leaf. Both times come from the same hub's clock.
+const CLOCK_SECONDS_MAX: u64 = 300;
+
+/// Decision inputs that are verified against the roster and the log.
+pub(crate) const VERIFIED_INPUTS: [&str; 6] = [
+    "that every hub of the roster was decided on",
+    "country, jurisdiction, standing, roles and key custody of every recipient",
+    "country of the deciding hub",
+    "lane",
+    "exercise, from the container's marking",
+    "that the time is not after the leaf's",
+];
+/// Decision inputs that the deciding hub claims, and that cannot be verified.
+pub(crate) const CLAIMED_INPUTS: [&str; 4] = [
+    "markings of the units, and what was found in their values",
+    "kind of the object",
+    "whom it was addressed to",
+    "members of sharing groups",
+];
+
+pub(crate) struct ReleaseEvaluation {
+    pub(crate) open: OpenRelease,
+    pub(crate) table: Option<ReleaseAudit>,
+    /// The number of decisions that were reproduced; `None` if re-evaluation failed or gave another result.
+    pub(crate) decisions: Option<u64>,
+    pub(crate) faults: Vec<(Verdict, String)>,
+    /// A description of the release for the object's journey.
+    pub(crate) description: String,
+    /// The hubs that were excluded although the roster lists them as active, and the time of the decision.
+    pub(crate) left_out: (Vec<HubId>, UnixSeconds),
+}
+
+impl ReleaseEvaluation {
+    /// The result for a RELEASE whose decision table is missing or unusable.
+    fn without_table(index: LeafIndex, share: ReleaseShare, verdict: Verdict, fault: String) -> Self {
+        Self {
+            open: OpenRelease::new(index, share, None),
+            table: None,
+            decisions: None,
+            description: format!("release: {fault}"),
+            left_out: (Vec::new(), UnixSeconds(0)),
+            faults: vec![(verdict, fault)],
+        }
+    }
+}
+
+/// Repeats a hub's logged decision to share an object (a RELEASE), to see whether it followed the rules in
+/// `policies`. `share` is the record, and `audit` its auditor-only table of who may get which part, with the facts
+/// behind each decision. `origin` is the deciding hub, and `chain` the verified member lists (rosters). Returns all
+/// faults found, together with what later checks need.
+pub(crate) fn evaluate_release(
+    index: LeafIndex,
+    leaf: &Leaf,
+    share: ReleaseShare,
+    audit: Option<&[u8]>,
+    origin: Option<&HubId>,
+    chain: Option<&RosterChain>,
+    policies: &BundleSet,
+) -> ReleaseEvaluation {
+    // Without a readable table, there is nothing to repeat.
+    let Some(bytes) = audit else {
+        let fault = "the decision table of this RELEASE is not shown".to_owned();
+        return ReleaseEvaluation::without_table(index, share, Verdict::Incomplete, fault);
+    };
+    let table = match verify_and_decode_table(bytes, &share) {
+        Ok(table) => table,
+        Err((verdict, fault)) => return ReleaseEvaluation::without_table(index, share, verdict, fault),
+    };
+
+    // First check the inputs of the decisions, as far as the log and the roster can confirm them.
+    let mut faults = find_table_and_leaf_mismatches(&table, &share, leaf);
+    faults.extend(find_table_and_roster_mismatches(&table, &share, origin, chain));
+    if let Err(error) = table.check_approval() {
+        faults.push((Verdict::Invalid, error.to_string()));
+    }
+
+    // Then check that the policy gives the logged results for these inputs.
+    let decisions = match replay_decisions(&table, policies) {
+        Ok(count) => Some(count),
+        Err(fault) => {
+            faults.push(fault);
+            None
+        }
+    };
+
+    let description = describe_decision_table(&table, bytes, decisions);
+    let left_out = (list_excluded_hubs(&table, &share, chain), table.situation.now);
+
+    // The release stays open until the entries that carry it out have been compared with it.
+    let open = OpenRelease::new(index, share, Some(&table));
+    ReleaseEvaluation { open, table: Some(table), decisions, faults, description, left_out }
+}
+
+/// Decodes a decision table, after checking that it is the one that the RELEASE names.
+fn verify_and_decode_table(bytes: &[u8], share: &ReleaseShare) -> Result<ReleaseAudit, (Verdict, String)> {
+    if <[u8; 32]>::from(Sha256::digest(bytes)) != share.audit_digest {
+        return Err((Verdict::Invalid, "the RELEASE names another decision table".to_owned()));
+    }
+
+    ReleaseAudit::from_bytes(bytes).map_err(|error| match error {
+        ReleaseError::OtherEngine(_) => (Verdict::Incomplete, format!("NOT-REPLAYED: {error}")),
+        _ => (Verdict::Invalid, format_error(error)),
+    })
+}
+
+/// Decodes a record's auditor-only part, and verifies it against the record's opening.
+pub(crate) fn decode_audit_part(bytes: &[u8], opening: &Opening) -> Result<AuditPart, String> {
+    let part: AuditPart = codec::decode(bytes, RELEASE_AUDIT_BYTES_MAX + AUDIT_FRAME_BYTES).map_err(format_error)?;
+    part.check(opening).map_err(format_error)?;
+    Ok(part)
+}
+
+/// Checks the decision inputs against the RELEASE record and its leaf.
+fn find_table_and_leaf_mismatches(table: &ReleaseAudit, share: &ReleaseShare, leaf: &Leaf) -> Vec<(Verdict, String)> {
+    let mut faults = Vec::new();
+    if table.object != share.uuid || table.version != share.version || table.bundles != share.bundles {
+        let message = "the RELEASE and its decision table differ in object, version or policy".to_owned();
+        faults.push((Verdict::Invalid, message));
+    }
+    if table.situation.now.0 > leaf.time.0.saturating_add(CLOCK_SECONDS_MAX) {
+        faults.push((Verdict::Invalid, "decisions are dated after the leaf that logs them".to_owned()));
+    }
+    if (table.situation.lane == Lane::Urgent) != leaf.flags.urgent {
+        faults.push((Verdict::Invalid, "the decision's priority lane does not match the leaf's".to_owned()));
+    }
+    faults
+}
+
+/// Evaluates every decision of the table again. Returns their number if all have the logged result.
+fn replay_decisions(table: &ReleaseAudit, policies: &BundleSet) -> Result<u64, (Verdict, String)> {
+    match replay(table, policies) {
+        ReplayResult::Confirmed { decisions } => Ok(decisions as u64),
+        ReplayResult::Differs { class, hub, logged, found } => {
+            let whom = hub.map_or("carriers".to_owned(), |hub| format!("hub {hub}"));
+            let message =
+                format!("decision on class {class} for {whom} was logged as `{logged}` but evaluates to `{found}`");
+            Err((Verdict::Invalid, message))
+        }
+        ReplayResult::Malformed { reason } => Err((Verdict::Invalid, format!("decision table: {reason}"))),
+        ReplayResult::NotReplayed { reason } => Err((Verdict::Incomplete, format!("NOT-REPLAYED: {reason}"))),
+    }
+}
+
+/// Summarises a decision table in one sentence. `decisions` is `None` if the replay did not confirm it.
+fn describe_decision_table(table: &ReleaseAudit, bytes: &[u8], decisions: Option<u64>) -> String {
+    let hubs = (0..table.recipients.len()).filter(|at| !table.released_classes(*at).is_empty()).count();
+    let replayed = if decisions.is_some() { "every decision was reproduced" } else { "NOT confirmed" };
+    let kind = if table.is_history() { "history release" } else { "release" };
+    format!(
+        "{kind} of {} units in {} marking classes to {hubs} of {} hubs; {replayed}{}{}",
+        table.unit_count(),
+        table.classes.len(),
+        table.recipients.len(),
+        format_approval(table),
+        Interventions::of_record(bytes).map(|overrides| format!("; {overrides}")).unwrap_or_default()
+    )
+}
+
+/// Returns the hubs that the table treats as inactive, although the release's roster lists them as active.
+fn list_excluded_hubs(table: &ReleaseAudit, share: &ReleaseShare, chain: Option<&RosterChain>) -> Vec<HubId> {
+    let roster = chain.and_then(|chain| chain.by_digest(&share.roster_digest));
+    let is_left_out = |recipient: &&HubPrincipal| {
+        recipient.status != HubStatus::Active && roster.is_some_and(|roster| roster.is_active(&recipient.hub))
+    };
+    table.recipients.iter().filter(is_left_out).map(|recipient| recipient.hub).collect()
+}
+
+/// Formats the approval, if any, like `; published by user 1001, approved by user 1002`.
+fn format_approval(table: &ReleaseAudit) -> String {
+    let Some(approval) = &table.approval else { return String::new() };
+    let users: Vec<String> = approval.approvers.iter().map(|approver| approver.user.to_string()).collect();
+    format!("; published by user {}, approved by user {}", approval.publisher, users.join(", "))
+}
+
+/// Checks the decision inputs against the roster. Group memberships are encrypted there, so they cannot be checked.
+fn find_table_and_roster_mismatches(
+    table: &ReleaseAudit,
+    share: &ReleaseShare,
+    origin: Option<&HubId>,
+    chain: Option<&RosterChain>,
+) -> Vec<(Verdict, String)> {
+    let Some(chain) = chain else { return Vec::new() };
+    let roster = match crate::membership::find_referenced_roster(chain, share.roster_version, share.roster_digest) {
+        Ok(roster) => roster,
+        Err(fault) => return vec![fault],
+    };
+
+    let mut faults = Vec::new();
+    if table.approval.as_ref().is_some_and(|approval| chain.by_digest(&approval.roster).is_none()) {
+        faults.push("approved under a roster that is not the consortium's".to_owned());
+    }
+
+    // The sender wrote the table itself. A false country could get around a rule that limits data to certain countries.
+    let sender = origin.and_then(|id| roster.hub(id));
+    if origin.is_some() && sender.is_none() {
+        faults.push("decided by a hub that its roster does not list".to_owned());
+    }
+    if let Some(hub) = find_hub_without_sharing_decision(table, origin, roster) {
+        faults.push(format!("hub {} is in the roster but not in the decision table", hub.id));
+    }
+    if sender.is_some_and(|sender| sender.country != table.situation.own_country) {
+        faults.push("the decision table states the wrong country for the deciding hub".to_owned());
+    }
+
+    // Every recipient must be a member, and be described as the roster describes it.
+    for recipient in &table.recipients {
+        if !roster.hub(&recipient.hub).is_some_and(|hub| matches_roster_entry(recipient, hub)) {
+            faults.push(format!("the decision table's entry for hub {} does not match the roster", recipient.hub));
+        }
+    }
+    faults.into_iter().map(|fault| (Verdict::Invalid, fault)).collect()
+}
+
+/// Finds a hub, other than the sender, without a decision. If the sender is unknown, one such hub is tolerated.
+fn find_hub_without_sharing_decision<'r>(
+    table: &ReleaseAudit,
+    origin: Option<&HubId>,
+    roster: &'r VerifiedRoster,
+) -> Option<&'r HubEntry> {
+    let has_decision = |hub: &HubId| table.recipients.binary_search_by_key(hub, |recipient| recipient.hub).is_ok();
+    let mut missing = roster.hubs().iter().filter(|hub| Some(&hub.id) != origin && !has_decision(&hub.id));
+    let tolerated = if origin.is_some() { 0 } else { 1 };
+    missing.nth(tolerated)
+}
+
+fn matches_roster_entry(recipient: &HubPrincipal, hub: &HubEntry) -> bool {
+    // An officer or the operators may exclude a hub that the roster lists as active. That only restricts sharing.
+    let has_valid_status = hub.status == recipient.status || hub.status == HubStatus::Active;
+
+    hub.country == recipient.country
+        && hub.jurisdiction == recipient.jurisdiction
+        && has_valid_status
+        && hub.roles == recipient.roles
+        && hub.pq == recipient.pq
 }

@@ -8,31 +8,28 @@ use cresset_protocol::membership::chain::RosterChain;
 use thiserror::Error;
 
 use crate::alerts::AlertReport;
-use crate::anchor::{find_confirmed_time, tally_log_confirmations};
+use crate::anchor::{Replicas, find_confirmed_time, tally_log_confirmations};
 use crate::bundle::{Bundle, BundleReadError};
-use crate::context::{ReplayAccumulator, ReplayContext};
+use crate::context::{
+    AuditScope, ReplayAccumulator, ReplayContext, determine_consortium, load_policies, resolve_concerned_hubs,
+    verify_and_select_longest_chain, verify_bundle_signatures,
+};
 use crate::demand::{ConfirmationRequirement, QuorumFraction};
 use crate::formatting::format_error;
 use crate::history::AuditHistory;
 use crate::log::ReplaysByLog;
-use crate::partners::PartnerAgreements;
-use crate::replay_inputs::{
-    determine_consortium, load_policies, resolve_concerned_hubs, verify_and_select_longest_chain,
-    verify_bundle_signatures,
-};
-use crate::replicas::Replicas;
 use crate::report::{BundleReport, LogReport, PartnerReport, PartnerResults, Report, RosterReport};
 use crate::request::{ReplayStage, StageProgress};
-use crate::scope::AuditScope;
 use crate::source::BundleSource;
 use crate::suspensions::Suspensions;
 use crate::titles::ObjectTitles;
+use crate::transfers::PartnerAgreements;
 use crate::verdict::{Findings, Verdict};
-use crate::{coverage, directory, fetches, notices, operations, receipts, transfer_checks};
+use crate::{coverage, directory, operations, receipts, transfer_checks};
 
+pub use crate::events::STALE_SECONDS;
 pub use crate::facts::RetainedData;
 pub use crate::request::{PartnerEvidence, ReplayOptions, ReplayRequest};
-pub use crate::silence::STALE_SECONDS;
 
 /// The error for a bundle that cannot be read at all. It does not imply any misbehaviour of the hub.
 #[derive(Debug, Error)]
@@ -251,7 +248,7 @@ fn replay_consortium(
 
     // Whatever a hub received, downloaded or exchanged with a partner must match the sender's records.
     receipts::check_receipts(&cx, &mut replays, &mut accumulator.findings);
-    fetches::check_and_record_fetches(&cx, &mut replays, &mut accumulator);
+    receipts::check_and_record_fetches(&cx, &mut replays, &mut accumulator);
     let transfers =
         transfer_checks::collect_and_check_transfers(&cx, &mut replays, &mut partners, &mut accumulator.findings);
 
@@ -270,7 +267,7 @@ fn replay_consortium(
         alerts: build_alert_report(&cx, &replays),
         transfers: PartnerReport::from_ledger(&transfers, &cx.period, partner_results),
         operations: operations::collect_operations(&cx, &replays),
-        notices: notices::collect_notices(&cx, &replays),
+        notices: operations::collect_notices(&cx, &replays),
         titles: ObjectTitles::from_bundles(&bundles),
         ..Report::default()
     };

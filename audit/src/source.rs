@@ -4,7 +4,7 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
@@ -61,9 +61,9 @@ impl DirectoryBundle {
     ///
     /// # Errors
     /// If the directory cannot be read.
-    pub fn of_archives(path: &Path) -> std::io::Result<Self> {
+    pub fn of_archives(path: &Path) -> io::Result<Self> {
         let mut archives = Vec::new();
-        for entry in std::fs::read_dir(path)? {
+        for entry in fs::read_dir(path)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             if name.ends_with(".tar") && !name.starts_with('.') && entry.path().is_file() {
@@ -82,7 +82,7 @@ impl DirectoryBundle {
         max: usize,
         out: &mut BTreeSet<String>,
     ) -> Result<(), SourceError> {
-        for entry in std::fs::read_dir(self.path.join(directory)).map_err(|e| convert_io_error(directory, &e))? {
+        for entry in fs::read_dir(self.path.join(directory)).map_err(|e| convert_io_error(directory, &e))? {
             let entry = entry.map_err(|e| convert_io_error(directory, &e))?;
             let name = entry.file_name();
             let Some(name) = name.to_str().filter(|name| may_be_in_bundle(name, depth)) else { continue };
@@ -120,10 +120,10 @@ impl BundleSource for DirectoryBundle {
 
     fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError> {
         // Checked before opening, which would block on a FIFO.
-        if !std::fs::symlink_metadata(self.path.join(path)).map_err(|e| convert_io_error(path, &e))?.is_file() {
+        if !fs::symlink_metadata(self.path.join(path)).map_err(|e| convert_io_error(path, &e))?.is_file() {
             return Err(SourceError::NotPlain(path.to_owned()));
         }
-        let file = std::fs::File::open(self.path.join(path)).map_err(|e| convert_io_error(path, &e))?;
+        let file = File::open(self.path.join(path)).map_err(|e| convert_io_error(path, &e))?;
         let len = file.metadata().map_err(|e| convert_io_error(path, &e))?.len();
         check_size(path, len, max)?;
         let mut out = Vec::with_capacity(usize::try_from(len).unwrap_or(0));
@@ -141,7 +141,7 @@ fn check_size(path: &str, len: u64, max: usize) -> Result<(), SourceError> {
     if len > max as u64 { Err(SourceError::TooLarge { path: path.to_owned(), max }) } else { Ok(()) }
 }
 
-fn convert_io_error(path: &str, error: &std::io::Error) -> SourceError {
+fn convert_io_error(path: &str, error: &io::Error) -> SourceError {
     SourceError::Io { path: path.to_owned(), kind: error.kind() }
 }
 
@@ -171,7 +171,7 @@ impl BundleSource for InMemoryBundle {
     }
 
     fn read(&self, path: &str, max: usize) -> Result<Vec<u8>, SourceError> {
-        let content = self.0.get(path).ok_or_else(|| convert_io_error(path, &std::io::ErrorKind::NotFound.into()))?;
+        let content = self.0.get(path).ok_or_else(|| convert_io_error(path, &io::ErrorKind::NotFound.into()))?;
         check_size(path, content.len() as u64, max).map(|()| content.clone())
     }
 }
@@ -185,7 +185,7 @@ pub enum SourceError {
         /// The path of the file.
         path: String,
         /// The kind of I/O error.
-        kind: std::io::ErrorKind,
+        kind: io::ErrorKind,
     },
     /// The file exceeds its size limit.
     #[error("`{path}` is longer than {max} bytes")]

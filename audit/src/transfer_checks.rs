@@ -10,9 +10,9 @@ use crate::context::ReplayContext;
 use crate::formatting::{HubNameTable, format_count};
 use crate::history::{AuditHistory, find_hubs_with_complete_records};
 use crate::log::ReplaysByLog;
-use crate::partners::GRACE_SECONDS;
 use crate::transfers::{
-    ExportedItem, LogTransfers, LoggedExport, LoggedImport, PartnerConsortium, TransferLedger, TransferredObjectId,
+    ExportedItem, GRACE_SECONDS, LogTransfers, LoggedExport, LoggedImport, PartnerConsortium, TransferLedger,
+    TransferredObjectId,
 };
 use crate::verdict::{Findings, Verdict};
 

@@ -44,7 +44,7 @@ impl<'a> AuthorityKey<'a> {
     /// Creates the key unless the store has it, for example from an interrupted ceremony.
     pub(crate) fn open_or_create(store: &'a dyn KeyStore, name: &str) -> Result<Self> {
         let name = KeyName::new(name)?;
-        let public = crate::officer::generate_if_missing(store.p384(&name), || store.generate_p384(&name))?;
+        let public = crate::keyholder::generate_if_missing(store.p384(&name), || store.generate_p384(&name))?;
         Ok(Self { store, name, public, last_error: RefCell::new(None) })
     }
 

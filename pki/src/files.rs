@@ -1,18 +1,26 @@
-//! Reading and writing the small files that officers exchange.
+//! Reading and writing the small files and packets that officers exchange, including the officer packets of releases
+//! 0.2 and 0.3.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use cresset_cli::FileKind;
+use cresset_crypto::Verifier;
 use cresset_protocol::codec;
+use cresset_protocol::limits::{ROSTER_BYTES_MAX, STATEMENT_BYTES_MAX};
+use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::approval::Approval;
+use cresset_protocol::membership::digest::{roster_digest, roster_signing_bytes};
+use cresset_protocol::membership::packet::{PACKET_FILE_BYTES_MAX, Packet, PartKind};
+use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 use x509_cert::Certificate;
 
 use crate::certificate::parse_pem;
-use crate::error::{PkiError, Result};
+use crate::error::{PacketError, PkiError, Result};
 
 const PUBLIC: u32 = 0o644;
 const SECRET: u32 = 0o600;
@@ -40,7 +48,7 @@ pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>> {
 /// `None` only if the file does not exist. An unreadable journal or revocation list must never count as an empty one.
 pub(crate) fn read_if_present(path: &Path, max: usize) -> Result<Option<Vec<u8>>> {
     match read(path, max) {
-        Err(PkiError::Read { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(PkiError::Read { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
     }
 }
@@ -143,4 +151,104 @@ fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
 /// Returns the SHA-256 of a supporting document for a request to join.
 pub(crate) fn hash_evidence(path: &Path) -> Result<[u8; 32]> {
     Ok(Sha256::digest(read(path, EVIDENCE_BYTES_MAX)?).into())
+}
+
+const LEGACY_FORMAT: &str = "cresset officer packet 1";
+
+/// One officer's decisions and signed proposal.
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct LegacyPacket {
+    #[n(0)]
+    format: String,
+    #[n(1)]
+    decisions: Vec<Approval>,
+    #[n(2)]
+    signed: Option<SignedProposal>,
+}
+
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct SignedProposal {
+    #[cbor(n(0), with = "minicbor::bytes")]
+    body: Vec<u8>,
+    #[n(1)]
+    signature: RosterSignature,
+}
+
+/// Parses a packet of either format; `None` if the bytes are another kind of file.
+pub(crate) fn parse_packet(bytes: &[u8]) -> Result<Option<Packet>> {
+    if Packet::has_header(bytes) {
+        return Ok(Some(Packet::from_bytes(bytes).map_err(PacketError::Damaged)?));
+    }
+    let legacy = codec::decode::<LegacyPacket>(bytes, PACKET_FILE_BYTES_MAX).ok();
+    let Some(legacy) = legacy.filter(|legacy| legacy.format == LEGACY_FORMAT) else { return Ok(None) };
+
+    let mut packet = Packet::default();
+    for decision in legacy.decisions {
+        packet.insert(PartKind::DECISION, decision.to_bytes());
+    }
+    if let Some(signed) = legacy.signed {
+        packet.insert(PartKind::SIGNATURE, codec::encode(&signed.signature));
+        packet.insert(PartKind::PROPOSAL, signed.body);
+    }
+    Ok(Some(packet))
+}
+
+/// The packet at this path; `None` if it is any other file.
+pub(crate) fn read_packet(path: &Path) -> Result<Option<Packet>> {
+    // A pipe can be read only once, and the caller reads it again.
+    if path.is_file() { parse_packet(&read(path, PACKET_FILE_BYTES_MAX)?) } else { Ok(None) }
+}
+
+/// The body of a roster version, from its own file or from a packet.
+pub(crate) fn read_proposed_roster_body(path: &Path) -> Result<Vec<u8>> {
+    let Some(packet) = read_packet(path)? else {
+        return read_expected_kind(path, ROSTER_BYTES_MAX, &[FileKind::RosterProposal]);
+    };
+    let proposals: Vec<_> = packet.of_kind(PartKind::PROPOSAL).collect();
+    match proposals.as_slice() {
+        [body] => Ok(body.to_vec()),
+        others => Err(PacketError::ProposalCount(others.len()).into()),
+    }
+}
+
+/// Collects the signatures for a roster `body` from files, each of which is a single signature or a packet.
+pub(crate) fn read_signatures(
+    paths: &[impl AsRef<Path>],
+    body: &[u8],
+    roster: &VerifiedRoster,
+) -> Result<Vec<RosterSignature>> {
+    // A single signature is taken as it is, so that assembling the roster reports it if it is wrong.
+    let mut signatures: Vec<RosterSignature> = Vec::new();
+    let mut packets = Vec::new();
+    for path in paths {
+        match read_packet(path.as_ref())? {
+            Some(packet) => packets.push(packet),
+            None => {
+                let bytes = read_expected_kind(path.as_ref(), STATEMENT_BYTES_MAX, &[FileKind::RosterSignature])?;
+                signatures.push(codec::decode(&bytes, STATEMENT_BYTES_MAX)?);
+            }
+        }
+    }
+
+    // Add only valid signatures of `body`, one per officer: packets repeat each other, and may cover other proposals.
+    let version = codec::decode::<RosterBody>(body, ROSTER_BYTES_MAX)?.version;
+    let message = roster_signing_bytes(&roster.consortium(), version, &roster_digest(body));
+
+    for bytes in packets.iter().flat_map(|packet| packet.of_kind(PartKind::SIGNATURE)) {
+        let signature: RosterSignature = codec::decode(bytes, STATEMENT_BYTES_MAX)?;
+        let is_new = signatures.iter().all(|known| known.role != signature.role);
+        if is_new && is_signed_by_officer(&message, &signature, roster) {
+            signatures.push(signature);
+        }
+    }
+
+    Ok(signatures)
+}
+
+/// Whether an officer of `roster` made this signature over `message`.
+pub(crate) fn is_signed_by_officer(message: &[u8], signature: &RosterSignature, roster: &VerifiedRoster) -> bool {
+    let officer = roster.body().officer(&signature.role);
+    officer.is_some_and(|officer| officer.keys.verify(&Verifier, message, &signature.signatures))
 }

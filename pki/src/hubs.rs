@@ -21,8 +21,7 @@ use cresset_protocol::membership::proposals::{
     CARRIED_KINDS, CERTIFICATE_CHAIN, EXCHANGE_ROUTE, HubReport, MESSAGE_BYTES_MAX, PartDigest, ProposalMessage,
 };
 use cresset_protocol::membership::roster::{RosterBody, RosterSignature, SignedRoster};
-use cresset_protocol::membership::welcome;
-use cresset_protocol::membership::{RosterChain, VerifiedRoster};
+use cresset_protocol::membership::{RosterChain, VerifiedRoster, welcome};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Proxy, StatusCode, Url};
@@ -35,11 +34,11 @@ use x509_cert::Certificate;
 use x509_cert::der::pem::LineEnding;
 use x509_cert::der::{Decode, EncodePem};
 
+use crate::clock;
 use crate::error::{PkiError, Result};
-use crate::packet::is_signed_by_officer;
+use crate::files::{self, is_signed_by_officer};
 use crate::report::CommandReport;
 use crate::request::Applicant;
-use crate::{clock, files};
 
 const ACCOUNTS_FILE: &str = "hubs.json";
 const ACCOUNTS_BYTES_MAX: usize = 16 << 20;
@@ -151,7 +150,7 @@ pub(crate) fn sync_with_saved_hubs(
     own_parts: &Packet,
 ) -> Result<HubExchange> {
     let mut result = HubExchange::default();
-    for (address, account) in crate::hubs::read_hub_accounts()? {
+    for (address, account) in read_hub_accounts()? {
         match exchange_with_hub(&address, &account, consortium, chain.cloned(), own_parts) {
             Ok((packet, report)) => record_response(&mut result, address, packet, &report),
             Err(error) => result.warnings.push(truncate_and_sanitise(&error.to_string())),
@@ -166,7 +165,7 @@ pub(crate) fn fetch_checkpoint_times(chain: &RosterChain) -> Result<Vec<(HubId, 
     let request = ProposalMessage { known_rosters, ..ProposalMessage::default() };
 
     let mut times = Vec::new();
-    for (address, account) in crate::hubs::read_hub_accounts()? {
+    for (address, account) in read_hub_accounts()? {
         if let Ok(response) = fetch_response_bytes(&address, &account, &request) {
             times.extend(ProposalMessage::read_checkpoint_times(&response));
         }

@@ -15,13 +15,11 @@ use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest, rost
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
 use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
 use cresset_protocol::membership::recovery::RecoveryRequest;
-use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
+use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest, SuccessionRequest};
 use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use cresset_protocol::membership::rules::check_body;
-use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
-use cresset_protocol::membership::twins::RosterConflictEvidence;
-use cresset_protocol::membership::verify::check_unsigned;
+use cresset_protocol::membership::verify::{RosterConflictEvidence, check_unsigned};
 use cresset_protocol::membership::welcome::WelcomeBundle;
 use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
 use data_encoding::HEXLOWER;
@@ -34,8 +32,8 @@ use crate::ceremony::display as ceremony;
 use crate::certificate::{check_request, parse_pem, public_key};
 use crate::error::{PkiError, Result};
 use crate::report::{CommandReport, InspectResult};
-use crate::roster::inspect::{inspect_consent_or_departure, inspect_endorsement, inspect_offer};
-use crate::{associate, clock, crl, files, membership, officer, policy, request, roster};
+use crate::roster::show::{inspect_consent_or_departure, inspect_endorsement, inspect_offer};
+use crate::{associate, clock, crl, files, keyholder, membership, policy, request, root, roster};
 
 const CRL_MARK: &[u8] = b"-----BEGIN X509 CRL-----";
 
@@ -73,7 +71,7 @@ pub(crate) fn describe_and_verify_file(arguments: &InspectArguments) -> Result<C
         inspect_welcome,
         inspect_offer,
         inspect_endorsement,
-        crate::root::inspect_offer_or_handover,
+        root::inspect_offer_or_handover,
         inspect_consent_or_departure,
         inspect_roster_body,
         inspect_conflict_evidence,
@@ -156,7 +154,7 @@ fn inspect_revocation_list(bytes: &[u8]) -> InspectResult {
 
 /// Describes each part of a packet. An invalid part is reported in its place, and does not hide the others.
 fn inspect_packet(path: &Path, bytes: &[u8]) -> InspectResult {
-    let Some(packet) = crate::packet::parse(bytes)? else { return Ok(None) };
+    let Some(packet) = files::parse_packet(bytes)? else { return Ok(None) };
 
     let mut lines = vec!["Packet (`cresset-pki continue` verifies its parts)".to_owned()];
     for part in packet.parts() {
@@ -191,7 +189,7 @@ fn inspect_part(path: &Path, container: &Packet, part: &PacketPart) -> InspectRe
         PartKind::DECISION => inspect_approval(bytes),
         PartKind::PROPOSAL => inspect_roster_body(bytes),
         PartKind::SIGNATURE => inspect_signature(bytes),
-        PartKind::ROOT_OFFER | PartKind::ROOT_HANDOVER => crate::root::inspect_offer_or_handover(bytes),
+        PartKind::ROOT_OFFER | PartKind::ROOT_HANDOVER => root::inspect_offer_or_handover(bytes),
         PartKind::WELCOME => inspect_welcome(bytes),
         PartKind::ISSUING_REQUEST => Ok(Some(("", vec!["Certificate request of the issuing CA".to_owned()]))),
         _ => Ok(None),
@@ -271,7 +269,7 @@ fn inspect_conflict_evidence(bytes: &[u8]) -> InspectResult {
 }
 
 fn inspect_signing_journal(bytes: &[u8]) -> InspectResult {
-    let Some(signed) = officer::parse_journal_entries(bytes) else { return Ok(None) };
+    let Some(signed) = keyholder::parse_journal_entries(bytes) else { return Ok(None) };
     let mut lines =
         vec!["Signing journal of an officer: keep it, it guards against signing two rosters of one version".to_owned()];
     lines.extend(signed.iter().map(|(version, digest)| format!("  version {version:>4}  {digest}")));

@@ -1,15 +1,18 @@
-//! Loads and verifies the roster chain (all signed versions of the member list) for a command.
+//! Loads and verifies the roster chain (all signed versions of the member list) for a command, and finds the member
+//! that an argument names.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
-use cresset_protocol::ids::ConsortiumId;
+use cresset_protocol::ids::{ConsortiumId, Country, HubId};
 use cresset_protocol::limits::ROSTER_FILE_BYTES_MAX;
 use cresset_protocol::membership::chain::ChainError;
 use cresset_protocol::membership::digest::consortium_id;
 use cresset_protocol::membership::packet::Packet;
+use cresset_protocol::membership::roster::{HubEntry, RosterBody};
+use cresset_protocol::membership::snapshot::FindHubError;
 use cresset_protocol::membership::spoken::read_consortium_id;
 use cresset_protocol::membership::{RosterChain, RosterFile};
 
@@ -78,4 +81,21 @@ pub(crate) fn read_unverified_roster_file(path: &Path) -> Result<RosterFile> {
         return Ok(RosterFile::from_bytes(packet.rosters().ok_or(PacketError::NoRoster)?)?);
     }
     Ok(RosterFile::from_bytes(&bytes)?)
+}
+
+/// Finds a current member in a draft roster by country, domain or hub id.
+pub(crate) fn find_member_id(body: &RosterBody, text: &str) -> Result<HubId> {
+    let country = Country::parse(&text.to_ascii_uppercase()).ok();
+    let fits = |hub: &&HubEntry| {
+        hub.status.in_standing()
+            && (hub.domain == text
+                || Some(hub.country) == country
+                || HubId::from_hex(text).is_ok_and(|id| id == hub.id))
+    };
+    let mut hubs = body.hubs.iter().filter(fits);
+    let first = hubs.next().ok_or_else(|| FindHubError::Unknown(text.to_owned()))?;
+    match (hubs.next(), country) {
+        (Some(_), Some(country)) => Err(FindHubError::Ambiguous(country).into()),
+        _ => Ok(first.id),
+    }
 }

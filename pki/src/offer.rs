@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
 use crate::roster::describe_officer_keys;
-use crate::{clock, files, membership, officer};
+use crate::{clock, files, keyholder, membership};
 
 #[derive(Subcommand)]
 pub(crate) enum OfficerCommand {
@@ -38,7 +38,7 @@ pub(crate) fn create_officer_offer(command: &OfficerCommand) -> Result<CommandRe
     let OfficerCommand::Offer(arguments) = command;
     let consortium = membership::parse_or_read_consortium_id(&arguments.consortium)?;
     let holder = Keyholder::open(&arguments.officer)?;
-    let officer = officer::ensure_keys(&holder)?;
+    let officer = keyholder::ensure_officer_keys(&holder)?;
     let offer = sign(&holder, consortium, officer.clone())?;
     files::write(&arguments.out, &offer.to_bytes())?;
     let mut lines = vec![format!("`{}` offers these keys for 14 days:", officer.role)];
@@ -52,7 +52,7 @@ pub(crate) fn create_officer_offer(command: &OfficerCommand) -> Result<CommandRe
 /// Signs an offer of the holder's own keys.
 pub(crate) fn sign(holder: &Keyholder, consortium: ConsortiumId, officer: Officer) -> Result<OfficerOffer> {
     let body = OfferBody { consortium, officer, created: clock::now() };
-    let signatures = officer::sign(holder, &body.signing_bytes())?;
+    let signatures = keyholder::sign_as_officer(holder, &body.signing_bytes())?;
     let offer = body.sign_with(signatures);
     offer.check(&consortium, clock::now(), &Verifier)?;
     Ok(offer)

@@ -1,10 +1,13 @@
-//! Command output as text or JSON. Results go to stdout; prompts and diagnostics go to stderr.
+//! Talks to the person at the terminal: command output as text or JSON, and the question before something is signed.
+//!
+//! Results go to stdout; prompts and diagnostics go to stderr.
 
+use std::io::{BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 
 use serde_json::Value;
 
-use crate::error::Result;
+use crate::error::{PkiError, Result};
 
 /// The kind of a document and its description; `None` if the bytes are not such a document.
 pub(crate) type InspectResult = Result<Option<(&'static str, Vec<String>)>>;
@@ -37,4 +40,27 @@ impl CommandReport {
         cresset_cli::print_or_exit(format!("{text}\n").as_bytes());
         ExitCode::from(self.code)
     }
+}
+
+/// Requires confirmation at a terminal unless `yes` is set, because officers are accountable for what they sign.
+pub(crate) fn require_confirmation(question: &str, yes: bool) -> Result<()> {
+    if yes || std::io::stdin().is_terminal() && ask_yes_no(question) { Ok(()) } else { Err(PkiError::NotConfirmed) }
+}
+
+/// Asks a question, and returns true only for `y` or `yes`.
+pub(crate) fn ask_yes_no(question: &str) -> bool {
+    let answer = read_answer(&format!("{question} [y/N]"));
+    ["y", "yes"].iter().any(|word| answer.eq_ignore_ascii_case(word))
+}
+
+/// Prompts on stderr and reads a line from stdin. The answer is empty if nothing can be read.
+pub(crate) fn read_answer(prompt: &str) -> String {
+    eprint!("{prompt} ");
+    let input = std::io::stdin();
+    let mut answer = String::new();
+    let read = std::io::stderr().flush().and_then(|()| input.lock().read_line(&mut answer));
+    if !input.is_terminal() {
+        eprintln!();
+    }
+    read.map(|_| answer.trim().to_owned()).unwrap_or_default()
 }

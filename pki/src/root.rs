@@ -30,8 +30,8 @@ use crate::certificate::{not_after, parse, public_key, to_pem, verify_issuer_and
 use crate::error::{PkiError, Result};
 use crate::keyholder::{self, Keyholder};
 use crate::membership::{self, ChainArguments};
-use crate::report::{CommandReport, InspectResult};
-use crate::{clock, consent, files, root_ml_dsa};
+use crate::report::{self, CommandReport, InspectResult};
+use crate::{clock, files};
 
 #[derive(Subcommand)]
 pub(crate) enum RootCommand {
@@ -91,7 +91,7 @@ pub(crate) fn run_root_replacement_step(command: &RootCommand) -> Result<Command
 
             // Anybody can make a valid offer, so the holder must compare its keys with the sender, by telephone say.
             eprintln!("Offer of a new root\n{}", describe_ca_keys(&new).join("\n"));
-            consent::require_confirmation(HANDOVER_QUESTION, *yes)?;
+            report::require_confirmation(HANDOVER_QUESTION, *yes)?;
 
             let signed = sign_handover(&holder, &chain, old, new.clone())?;
             files::write(&arguments.out, &codec::encode(&signed))?;
@@ -138,7 +138,7 @@ pub(crate) fn create_offer(holder: &Keyholder, chain: &RosterChain, old: &CaCert
     let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ROOT_KEY)?;
     let name = &chain.founding().body().name;
     let now = clock::now();
-    let ml_dsa = root_ml_dsa::open_or_create(holder.get_or_open_key_store()?)?;
+    let ml_dsa = keyholder::open_or_create_root_ml_dsa_key(holder.get_or_open_key_store()?)?;
     let root = sign_root_certificate(&key, ml_dsa.as_ref(), name, now)?;
     let issuing = sign_issuing_certificate(&key, &parse_certificate_key(&old.issuing)?, name, now)?;
     let new = CaCertificates { root, issuing };
@@ -161,7 +161,7 @@ pub(crate) fn sign_handover(
     let terms = HandoverTerms { old, new, expires };
     let message = terms.signing_bytes(&chain.effective().consortium());
     let signature = holder.sign_p384(ROOT_KEY, &message)?;
-    let ml_dsa = root_ml_dsa::sign_if_hybrid(holder, &terms.old.root, &message)?;
+    let ml_dsa = keyholder::sign_if_root_is_hybrid(holder, &terms.old.root, &message)?;
     Ok(HandoverFile::new(RootHandover { terms, signature }, ml_dsa))
 }
 

@@ -16,7 +16,7 @@ use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::membership::ChainArguments;
 use crate::report::CommandReport;
-use crate::{clock, files, membership, officer};
+use crate::{clock, files, keyholder, membership};
 
 #[derive(Args)]
 pub(crate) struct SuspendArguments {
@@ -107,8 +107,8 @@ fn sign_and_write_suspension(
     out: &Path,
     headline: String,
 ) -> Result<CommandReport> {
-    officer::check_is_officer(holder, &chain.current())?;
-    let signatures = officer::sign(holder, &body.signing_bytes())?;
+    keyholder::check_is_officer(holder, &chain.current())?;
+    let signatures = keyholder::sign_as_officer(holder, &body.signing_bytes())?;
     let signed = body.clone().sign_with(signatures);
     signed.verify(chain, clock::now(), &Verifier)?;
     files::write(out, &codec::encode(&signed))?;

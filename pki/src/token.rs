@@ -92,7 +92,7 @@ fn read_new_pin(file: Option<&Path>, whose: &str) -> Result<Pin> {
 
 fn read_pin(file: Option<&Path>, whose: &str) -> Result<Pin> {
     let source = file.map_or(PinSource::Prompt(PromptSource {}), PinSource::file);
-    Ok(source.read(whose).map_err(cresset_token::KeyStoreError::from)?)
+    Ok(source.read(whose).map_err(KeyStoreError::from)?)
 }
 
 #[derive(Args)]

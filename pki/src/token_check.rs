@@ -11,10 +11,10 @@ use minicbor::{Decode, Encode};
 
 use crate::authority::ROOT_KEY;
 use crate::ceremony::ROOT;
+use crate::clock;
 use crate::error::Result;
 use crate::keyholder::{self, Keyholder};
 use crate::report::InspectResult;
-use crate::{clock, officer};
 
 #[derive(Encode, Decode)]
 #[cbor(array)]
@@ -46,7 +46,7 @@ impl TokenCheck {
         } else {
             // Without this key, an officer cannot review a version that changes a sharing group.
             keyholder::load_encryption_key(holder)?;
-            HolderSignature::Officer(officer::sign(holder, &message)?)
+            HolderSignature::Officer(keyholder::sign_as_officer(holder, &message)?)
         };
         Ok(Self { role: role.to_owned(), time, signature })
     }
@@ -69,7 +69,7 @@ impl TokenCheck {
                 self.role == ROOT && root_key.is_some_and(|key| Verifier.verify_p384(key, &message, signature))
             }
             HolderSignature::Officer(signatures) => {
-                let officer = roster.body().officers.iter().find(|officer| officer.role == self.role);
+                let officer = roster.body().officer(&self.role);
                 officer.is_some_and(|officer| officer.keys.verify(&Verifier, &message, signatures))
             }
         }

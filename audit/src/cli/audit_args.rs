@@ -1,5 +1,6 @@
 //! The options with which commands name their bundles and rosters, and the replay that these options describe.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
@@ -18,7 +19,6 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::spoken::read_consortium_id;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::streams::read_file_with_size_limit;
 use crate::locate::{AuditUsageError, open_bundle_source, open_replay_source, parse_scheduled_name};
 
 /// Maximum size of a file that contains a consortium id.
@@ -214,4 +214,16 @@ impl RosterSourceArgs {
         };
         chain.map_err(anyhow::Error::msg).context("the roster does not verify")
     }
+}
+
+/// Reads a file, and fails if it is larger than `bytes_max`.
+pub(super) fn read_file_with_size_limit(path: &Path, bytes_max: usize) -> Result<Vec<u8>> {
+    let unreadable = || format!("cannot read `{}`", path.display());
+    let file = std::fs::File::open(path).with_context(unreadable)?;
+    let mut bytes = Vec::new();
+    file.take(bytes_max as u64 + 1).read_to_end(&mut bytes).with_context(unreadable)?;
+    if bytes.len() > bytes_max {
+        bail!("`{}` is longer than {bytes_max} bytes", path.display());
+    }
+    Ok(bytes)
 }

@@ -1,14 +1,19 @@
-//! Aggregates the releases, deliveries and withdrawals of the audited period for the HTML page.
+//! The releases, deliveries and withdrawals of the audited period for the HTML page: their totals, who shared with whom
+//! under each TLP label, and the list of shared objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use askama::Template;
 use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::object::marking::Tlp;
 
+use super::text;
 use crate::facts::ReleaseFacts;
-use crate::history::{AuditHistory, CopyState, RecipientCopy};
+use crate::formatting::{HubNameTable, format_thousands};
+use crate::history::{AuditHistory, CopyState, LogHistory, RecipientCopy};
+use crate::titles::ObjectTitles;
 
 pub(super) struct SharingActivity<'h> {
     pub(super) history: &'h AuditHistory,
@@ -146,4 +151,89 @@ impl<'h> Withdrawal<'h> {
         response.destroyed_after = response.destroyed_after.max(delay(copy.destroyed));
         response.kept_on = response.kept_on.or(copy.kept_on);
     }
+}
+
+/// Above the first limit a table uses the full page width. Above the second, large numbers are rounded.
+const SMALL_HUBS_MAX: usize = 6;
+const EXACT_HUBS_MAX: usize = 12;
+const SHADES: u64 = 4;
+
+#[derive(Template)]
+#[template(path = "matrix.html")]
+struct MatrixSection<'a> {
+    activity: &'a SharingActivity<'a>,
+    hubs: Vec<HubId>,
+    size: &'static str,
+}
+
+pub(super) fn render_matrix(activity: &SharingActivity<'_>) -> String {
+    let hubs = activity.history.names.hub_ids();
+    let size = match hubs.len() {
+        count if count <= SMALL_HUBS_MAX => "small",
+        count if count <= EXACT_HUBS_MAX => "medium",
+        _ => "large",
+    };
+    MatrixSection { activity, hubs, size }.to_string()
+}
+
+impl MatrixSection<'_> {
+    fn sender_name(&self, hub: &HubId) -> &str {
+        let names = &self.activity.history.names;
+        if self.hubs.len() > EXACT_HUBS_MAX { names.short_name(hub) } else { names.long_name(hub) }
+    }
+
+    /// The CSS class and the text of each cell in a sender's row.
+    fn build_cells(&self, pairs: &BTreeMap<(HubId, HubId), u64>, from: &HubId) -> Vec<(String, String)> {
+        let highest = pairs.values().copied().max().unwrap_or(1);
+        let cell = |to: &HubId| match pairs.get(&(*from, *to)) {
+            _ if from == to => ("self".to_owned(), String::new()),
+            None => ("zero".to_owned(), "0".to_owned()),
+            Some(count) => {
+                let is_rounded = self.hubs.len() > EXACT_HUBS_MAX && *count >= 1_000;
+                let text = if is_rounded { format!("{}k", (count + 500) / 1_000) } else { format_thousands(*count) };
+                (format!("shade{}", (count * SHADES).div_ceil(highest)), text)
+            }
+        };
+        self.hubs.iter().map(cell).collect()
+    }
+}
+
+const fn describe_tlp(tlp: &Tlp) -> &'static str {
+    match tlp {
+        Tlp::Clear => "may be made public",
+        Tlp::Green => "for the community",
+        Tlp::Amber => "for the recipient and its clients",
+        Tlp::AmberStrict => "for the recipient only",
+        Tlp::Red => "for named recipients only",
+    }
+}
+
+/// Maximum number of objects listed. Older ones are only counted.
+const ROWS_MAX: usize = 20;
+
+#[derive(Template)]
+#[template(path = "items.html")]
+struct ItemsSection<'a> {
+    names: &'a HubNameTable,
+    titles: &'a ObjectTitles,
+    latest: Vec<(&'a LogHistory, &'a ReleaseFacts)>,
+    omitted: u64,
+}
+
+/// Returns an empty string unless a bundle has titles, because bare UUIDs are of no use to non-technical readers.
+pub(super) fn render_items(activity: &SharingActivity<'_>, titles: &ObjectTitles) -> String {
+    if titles.is_empty() {
+        return String::new();
+    }
+    let mut seen = BTreeSet::new();
+    let mut latest = activity.history.list_releases_except_private_matching();
+    latest.reverse();
+    latest.retain(|(_, release)| {
+        release.strictest_tlp().is_some()
+            && activity.period.contains(UnixSeconds(release.time))
+            && seen.insert(release.object)
+    });
+    let omitted = latest.len().saturating_sub(ROWS_MAX) as u64;
+    latest.truncate(ROWS_MAX);
+    ItemsSection { names: &activity.history.names, titles, latest, omitted }.to_string()
 }

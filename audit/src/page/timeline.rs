@@ -1,4 +1,4 @@
-//! The page's timeline: a bar chart of releases, and a list of notable events.
+//! What happened when, for the HTML page: a bar chart of releases, a list of notable events, and how each hub was run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,8 @@ use super::activity::SharingActivity;
 use super::text;
 use super::withdrawals::reason_label;
 use crate::formatting::{format_count, format_duration, format_list};
-use crate::membership_periods::{MemberKind, MembershipPeriod, list_membership_periods};
+use crate::membership::{MemberKind, MembershipPeriod, list_membership_periods};
+use crate::operations::{HubOperations, Operation};
 use crate::report::Report;
 
 /// The possible intervals of one bar: length in seconds, name, and time format of the axis.
@@ -149,4 +150,32 @@ fn group_hubs_by_change(report: &Report, periods: &[MembershipPeriod]) -> BTreeM
 
 fn country_name_or_fallback(code: Option<&str>, fallback: &str) -> String {
     code.and_then(cresset_cli::country::look_up_name).unwrap_or(fallback).to_owned()
+}
+
+/// Maximum number of events listed for a hub. Older ones are only counted.
+const ROWS_MAX: usize = 40;
+
+#[derive(Template)]
+#[template(path = "operations.html")]
+struct OperationsSection<'a> {
+    hubs: Vec<HubSection<'a>>,
+}
+
+struct HubSection<'a> {
+    operations: &'a HubOperations,
+    latest: Vec<&'a Operation>,
+    omitted: u64,
+}
+
+pub(super) fn render_operations(hubs: &[HubOperations]) -> String {
+    if hubs.is_empty() {
+        return String::new();
+    }
+    OperationsSection { hubs: hubs.iter().map(select_latest_events).collect() }.to_string()
+}
+
+fn select_latest_events(operations: &HubOperations) -> HubSection<'_> {
+    let excess = operations.events.len().saturating_sub(ROWS_MAX);
+    let latest = operations.events.iter().skip(excess).collect();
+    HubSection { operations, latest, omitted: operations.events_omitted + excess as u64 }
 }

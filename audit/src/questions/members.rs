@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::output::{QueryTable, Row, into_row_generator, overlaps_period, to_time_cell};
 use crate::formatting::{format_count, format_rfc3339, sanitise_for_terminal};
 use crate::history::AuditHistory;
-use crate::membership_periods::{MembershipPeriod, list_membership_periods};
+use crate::membership::{MembershipPeriod, list_membership_periods};
 use crate::report::Report;
 use crate::suspensions::SuspensionReport;
 

@@ -14,11 +14,11 @@ mod transfers;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::log::bundle_signature::Period;
 
-use self::output::{QueryEvidence, QueryTable};
 use crate::history::AuditHistory;
 use crate::replay::{ReplayOutput, RetainedData};
 use crate::report::Report;
 use crate::verdict::Verdict;
+use output::{QueryEvidence, QueryTable};
 
 pub use self::matches::MatchFilter;
 pub use self::output::{AuditQueryError, AuditQueryResult, QueryOutputFormat};

@@ -20,8 +20,7 @@ use crate::attachments::FetchRecord;
 use crate::facts::{CheckedDecisionTable, MatchSummary};
 use crate::formatting::{sanitise_for_terminal, short_format_name};
 use crate::membership::format_hub_name;
-use crate::policy::find_release_fault;
-use crate::release::{ReleaseEvaluation, evaluate_release};
+use crate::policy::{ReleaseEvaluation, evaluate_release, find_release_fault};
 
 impl RecordChecker<'_, '_> {
     /// Checks a RELEASE record, a hub's decision to share an object, by running the sharing rules (policy) again
@@ -278,7 +277,7 @@ impl RecordChecker<'_, '_> {
         self.audiences.check_and_record_key_grant(current.index, current.header, share, &mut self.accumulator.findings);
     }
 
-    /// Records an attachment download with the release that best justifies it. [`crate::fetches`] also searches earlier logs.
+    /// Records an attachment download with the release that best justifies it. [`crate::receipts`] also searches earlier logs.
     pub(super) fn record_fetch(&mut self, current: &IndexedLeaf<'_>, opening: &Opening) {
         let Some(FetchShare { object, hub, .. }) =
             self.ok_or_report_invalid(current, FetchShare::decode(&opening.share))

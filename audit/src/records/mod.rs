@@ -23,24 +23,23 @@ use cresset_protocol::log::record::Opening;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde::Serialize;
 
-use self::openings::{AbsentOpenings, ExpectedRecords};
-use self::roster_order::RosterOrder;
 use crate::alerts::AlertRecords;
 use crate::attachments::AttachmentRecords;
 use crate::bundle::{Bundle, BundleReadError};
 use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
+use crate::demand::RosterSpans;
 use crate::departure::{DepartureDeclaration, DisposalTracker};
-use crate::events::EventRecords;
+use crate::events::{EventRecords, LogTimeline};
 use crate::facts::{LeafEvent, LeafEventKind, RetainedLogRecords};
 use crate::formatting::{format_error, sanitise_for_terminal};
 use crate::journey::JourneyStep;
 use crate::policy::PolicyTracker;
-use crate::quorum::RosterSpans;
-use crate::silence::LogTimeline;
 use crate::tiles::TreeBuilder;
 use crate::transfers::TransferRecords;
 use crate::verdict::Verdict;
 use crate::views::{AudienceChecker, OpenRelease, RecipientsByView};
+use openings::{AbsentOpenings, ExpectedRecords};
+use roster_order::RosterOrder;
 
 /// A hub's logged statement that it received and decrypted what a leaf of another log published.
 pub(crate) struct Receipt {

@@ -9,7 +9,7 @@ use cresset_protocol::log::record::{AuditPart, Opening};
 use super::{IndexedLeaf, RecordChecker};
 use crate::bundle::BundleReadError;
 use crate::formatting::format_error;
-use crate::release::decode_audit_part;
+use crate::policy::decode_audit_part;
 use crate::signature::VerifiedBundleSignature;
 use crate::verdict::Verdict;
 

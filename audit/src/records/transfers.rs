@@ -14,8 +14,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 
 use super::{IndexedLeaf, RecordChecker};
 use crate::formatting::{format_count, format_error, short_format_name};
-use crate::partners::{GRACE_SECONDS, TransferContext};
-use crate::transfers::{ExportedItem, LoggedExport, LoggedImport, OriginProofStatus};
+use crate::transfers::{ExportedItem, GRACE_SECONDS, LoggedExport, LoggedImport, OriginProofStatus, TransferContext};
 use crate::verdict::Verdict;
 
 impl RecordChecker<'_, '_> {

@@ -17,9 +17,8 @@ use crate::bundle::Bundle;
 use crate::context::ReplayAccumulator;
 use crate::formatting::{format_count, format_rfc3339, format_thousands, sanitise_for_terminal};
 use crate::journey::ObjectJourney;
-use crate::notices::Notice;
-use crate::operations::HubOperations;
-use crate::release::{CLAIMED_INPUTS, VERIFIED_INPUTS};
+use crate::operations::{HubOperations, Notice};
+use crate::policy::{CLAIMED_INPUTS, VERIFIED_INPUTS};
 use crate::request::{ReplayOptions, ReplayRequest};
 use crate::signature::VerifiedBundleSignature;
 use crate::suspensions::{SuspensionReport, Suspensions};
@@ -29,7 +28,7 @@ use crate::verdict::{Finding, Findings, Verdict};
 
 pub(crate) use self::log::ConfirmationSummary;
 pub use self::log::LogReport;
-pub use crate::scope::ScopeSource;
+pub use crate::context::ScopeSource;
 
 /// The identifier and version of the JSON format.
 pub const FORMAT: &str = "cresset-audit/1";

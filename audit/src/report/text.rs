@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use std::fmt;
+
 use cresset_protocol::ids::{LogId, ObjectUuid};
 
 use super::{LogReport, Report, RosterReport, ScopeSource};
@@ -21,7 +23,7 @@ impl Report {
     }
 
     /// Writes the whole report: first the verdict and what it rests on, then the findings and details.
-    fn write_text(&self, out: &mut String) -> std::fmt::Result {
+    fn write_text(&self, out: &mut String) -> fmt::Result {
         writeln!(out, "{}: {}", self.verdict, self.verdict.words())?;
         writeln!(out, "result sha256:{}", self.digest())?;
 
@@ -70,7 +72,7 @@ impl Report {
     }
 
     /// Writes what was audited: the consortium, its rosters and the bundles.
-    fn write_sources(&self, out: &mut String) -> std::fmt::Result {
+    fn write_sources(&self, out: &mut String) -> fmt::Result {
         if let Some(consortium) = &self.consortium {
             let source = if self.consortium_named {
                 "named by the auditor"
@@ -94,7 +96,7 @@ impl Report {
     }
 
     /// Writes each hub's restores, key changes, clock jumps and administrative actions.
-    fn write_operations(&self, out: &mut String) -> std::fmt::Result {
+    fn write_operations(&self, out: &mut String) -> fmt::Result {
         for hub in &self.operations {
             writeln!(out, "\nOperation of {} (key changes from the rosters, the rest as the hub states it)", hub.hub)?;
             if hub.events_omitted > 0 {
@@ -112,7 +114,7 @@ impl Report {
         Ok(())
     }
 
-    fn write_scope(&self, out: &mut String) -> std::fmt::Result {
+    fn write_scope(&self, out: &mut String) -> fmt::Result {
         let Some(chosen_by) = self.scope_chosen_by else { return Ok(()) };
         let how = match chosen_by {
             ScopeSource::Auditor => "named by the auditor",
@@ -132,7 +134,7 @@ impl Report {
         Ok(())
     }
 
-    fn write_findings(&self, out: &mut String) -> std::fmt::Result {
+    fn write_findings(&self, out: &mut String) -> fmt::Result {
         if self.findings.is_empty() && self.notices.is_empty() {
             return writeln!(out, "\nNo findings.");
         }
@@ -148,7 +150,7 @@ impl Report {
     }
 
     /// Writes one object's title and steps.
-    fn write_journey(&self, out: &mut String, journey: &ObjectJourney) -> std::fmt::Result {
+    fn write_journey(&self, out: &mut String, journey: &ObjectJourney) -> fmt::Result {
         writeln!(out, "\nObject {} version {} of {}", journey.object, journey.version, self.log_name(&journey.log))?;
         if let Ok(log) = LogId::from_hex(&journey.log)
             && let Ok(object) = ObjectUuid::parse_hyphenated(&journey.object)
@@ -192,7 +194,7 @@ impl Report {
 }
 
 /// Writes one alert's heading and steps.
-fn write_alert_timeline(out: &mut String, timeline: &AlertTimeline) -> std::fmt::Result {
+fn write_alert_timeline(out: &mut String, timeline: &AlertTimeline) -> fmt::Result {
     writeln!(out, "\nAlert {}{}", timeline.alert, if timeline.exercise { " (exercise)" } else { "" })?;
     if let Some(aware) = timeline.aware {
         writeln!(out, "  {}  awareness, as the sender states it", format_rfc3339(aware))?;
@@ -209,7 +211,7 @@ impl RosterReport {
     /// Writes the audit report's lines on the roster, the consortium's member list: its current version, and then
     /// one line for each irregular event in its history. Normally there is exactly one roster of each version,
     /// signed by a quorum of the consortium's officers.
-    fn write_text(&self, out: &mut String) -> std::fmt::Result {
+    fn write_text(&self, out: &mut String) -> fmt::Result {
         writeln!(out, "roster version {}, {} active hubs", self.version, self.active_hubs)?;
 
         // Versions made by the emergency procedure, which needs no quorum of the previous officers.
@@ -243,7 +245,7 @@ impl RosterReport {
 
 impl LogReport {
     /// Writes the report's section on this log.
-    fn write_text(&self, out: &mut String) -> std::fmt::Result {
+    fn write_text(&self, out: &mut String) -> fmt::Result {
         let country = self.country.as_deref().unwrap_or("??");
         let role = match (self.own, self.in_scope) {
             (true, true) => "own log, in scope",
@@ -281,7 +283,7 @@ impl LogReport {
 
     /// Writes the audit report's lines on one hub's releases, its logged decisions to share an object. A release is
     /// confirmed if running the sharing rules again gave the logged results. A hub without releases gets no lines.
-    fn write_release_counts(&self, out: &mut String) -> std::fmt::Result {
+    fn write_release_counts(&self, out: &mut String) -> fmt::Result {
         let RecordCounts { releases_confirmed, releases_not_confirmed, decisions, .. } = self.records;
         let total = releases_confirmed + releases_not_confirmed;
         if total > 0 {
@@ -316,7 +318,7 @@ impl LogReport {
         Ok(())
     }
 
-    fn write_confirmations(&self, out: &mut String) -> std::fmt::Result {
+    fn write_confirmations(&self, out: &mut String) -> fmt::Result {
         let Some(confirmed) = &self.confirmations else { return Ok(()) };
         let votes: Vec<String> =
             confirmed.votes.iter().map(|vote| format!("{} up to {}", vote.by, vote.size)).collect();

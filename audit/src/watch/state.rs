@@ -11,8 +11,8 @@ use cresset_protocol::log::heads::LogHead;
 use cresset_protocol::log::merkle::{Frontier, node_hash};
 use minicbor::{Decode, Encode};
 
-use crate::quorum::RosterSpans;
-use crate::silence::LogTimeline;
+use crate::demand::RosterSpans;
+use crate::events::LogTimeline;
 use crate::verdict::FINDINGS_MAX;
 
 #[derive(Default, Encode, Decode)]

@@ -10,10 +10,9 @@ use serde::Serialize;
 
 use super::logs::NewFindings;
 use super::state::{FindingKind, WatchState, WatchedLog};
-use crate::demand::QuorumFraction;
+use crate::demand::{QuorumFraction, StateVotes};
+use crate::events::STALE_SECONDS;
 use crate::formatting::{format_count, format_rfc3339, sanitise_for_terminal};
-use crate::quorum::StateVotes;
-use crate::silence::STALE_SECONDS;
 use crate::verdict::Verdict;
 
 /// Each kind's name, and the verdict whose exit code it gives. Worst first.

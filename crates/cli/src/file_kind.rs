@@ -8,10 +8,9 @@ use cresset_protocol::membership::associate::AssociateRequest;
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
 use cresset_protocol::membership::packet::Packet;
 use cresset_protocol::membership::recovery::RecoveryRequest;
-use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
+use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest, SuccessionRequest};
 use cresset_protocol::membership::roster::{RosterBody, RosterSignature};
 use cresset_protocol::membership::spoken::read_consortium_id;
-use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody};
 use cresset_protocol::membership::welcome::WelcomeBundle;
 

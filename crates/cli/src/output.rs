@@ -7,6 +7,7 @@ use std::fs::{self, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::process;
 
 use clap::error::ErrorKind;
 use serde_json::{Value, json};
@@ -60,7 +61,7 @@ pub(crate) fn exit_with_usage(error: &clap::Error) -> ! {
     const USAGE: u8 = 2;
     if !error.use_stderr() {
         exit_if_unwritten(error.print());
-        std::process::exit(0);
+        process::exit(0);
     }
     if !has_json_flag() {
         error.exit();
@@ -74,7 +75,7 @@ pub(crate) fn exit_with_usage(error: &clap::Error) -> ! {
     let message = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
     let message = message.split_whitespace().collect::<Vec<_>>().join(" ");
     eprintln!("{}", to_json(&message, &[], Some("run the command with --help"), USAGE));
-    std::process::exit(USAGE.into())
+    process::exit(USAGE.into())
 }
 
 /// Ends the process if a write to standard output has failed. A reader that stops early, such as `head`, is no
@@ -89,7 +90,7 @@ fn exit_if_unwritten(written: io::Result<()>) -> bool {
     let error = io::Error::other(format!("cannot write to stdout: {cause}"));
     let hint = "the command has run, but its output is lost; make room, and repeat it or check what it has changed";
     print_error(has_json_flag(), &error, Some(hint), FAILURE);
-    std::process::exit(FAILURE.into())
+    process::exit(FAILURE.into())
 }
 
 fn to_json(error: &str, causes: &[String], hint: Option<&str>, exit_code: u8) -> Value {

@@ -15,7 +15,7 @@ const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
 
 /// Bytes that encryption at rest adds to a plaintext: nonce and tag.
-pub const AT_REST_OVERHEAD: usize = NONCE_BYTES + TAG_BYTES;
+const AT_REST_OVERHEAD: usize = NONCE_BYTES + TAG_BYTES;
 
 /// A random key for one stored object. Destroying it erases the object.
 #[derive(Clone)]
@@ -123,7 +123,6 @@ fn create_cipher(key: &[u8; 32]) -> Result<LessSafeKey, AtRestError> {
 
 /// An error from encrypting or decrypting stored data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum AtRestError {
     /// Encryption failed inside the library.
     #[error("encryption at rest failed")]

@@ -88,16 +88,8 @@ pub fn open_group_document(
     Ok(Some(GroupDocument::from_padded(opened, entry)?))
 }
 
-/// When a document was encrypted: tells a hub which of its encryption keys to use.
-///
-/// # Errors
-/// [`GroupDocumentError::Layout`].
-pub fn encrypted_at(entry: &GroupEntry) -> Result<UnixSeconds, GroupError> {
-    Ok(SealedDocument::parse(&entry.document)?.sealed_at)
-}
-
 fn stanza_position(body: &RosterBody, recipient: &StanzaRecipient) -> Option<usize> {
-    let mut in_standing = body.hubs.iter().filter(|hub| hub.status.in_standing());
+    let mut in_standing = body.member_hubs();
     match recipient {
         StanzaRecipient::Hub(id) => in_standing.position(|hub| hub.id == *id),
         StanzaRecipient::Officer(role) => {
@@ -117,7 +109,6 @@ fn zero_nonce() -> Nonce {
 
 /// Why a group document cannot be encrypted or opened.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum GroupError {
     /// The layout, padding, commitment or member list is invalid.
     #[error(transparent)]

@@ -100,7 +100,7 @@ fn members_and_officers_read_and_nobody_else() {
     let world = world();
     let entry = encrypt_group_document(&world.body, &CONSORTIUM, &document(&[1]), NOW).unwrap();
     assert_eq!(entry.document.len(), document_len(3));
-    assert_eq!(encrypted_at(&entry), Ok(NOW));
+    assert_eq!(SealedDocument::parse(&entry.document).unwrap().sealed_at, NOW);
     assert_eq!(open(&world, &entry, 1, &world.hubs[0]), Ok(Some(document(&[1]))));
     assert_eq!(open(&world, &entry, 0, &world.officer), Ok(Some(document(&[1]))));
     assert_eq!(open(&world, &entry, 3, &world.hubs[1]), Ok(None));

@@ -7,7 +7,6 @@ use std::convert::Infallible;
 use std::fmt;
 
 use cresset_protocol::envelope::{STANZA_KEY_BYTES, Stanza};
-use cresset_protocol::ids::EncryptionKeyId;
 use cresset_protocol::signing::EncryptionPublicKey;
 use hpke::rand_core::{TryCryptoRng, TryRng};
 use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable, aead::AesGcm256, kdf::HkdfSha384, kem::MlKem1024P384};
@@ -66,11 +65,6 @@ impl fmt::Debug for EncryptionKeyPair {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EncryptionKeyPair").field("public", &self.public).finish_non_exhaustive()
     }
-}
-
-/// Identifier of an encryption key: SHA-256 of the public key.
-pub fn encryption_key_id(key: &EncryptionPublicKey) -> EncryptionKeyId {
-    cresset_protocol::envelope::encryption_key_id(key)
 }
 
 /// Encrypts `plaintext` to `key`: encapsulated key (1,665 B) || ciphertext || tag (16 B).
@@ -142,7 +136,6 @@ pub(crate) fn open_stanza(
 
 /// An error from an HPKE operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum HpkeError {
     /// Not a valid public key of this KEM.
     #[error("not a valid encryption public key")]

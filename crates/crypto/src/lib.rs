@@ -36,7 +36,8 @@ mod random;
 mod self_test;
 mod verify;
 
-pub use kem::{EncryptionKeyPair, HpkeError, encryption_key_id, hpke_open, hpke_seal};
+pub use cresset_protocol::envelope::encryption_key_id;
+pub use kem::{EncryptionKeyPair, HpkeError, hpke_open, hpke_seal};
 pub use random::{RandomnessError, random_bytes, random_secret};
 pub use self_test::{SelfTestError, self_test};
 pub use verify::{Verifier, normalise_p384};

@@ -10,7 +10,7 @@ use cresset_protocol::{codec, domain};
 use minicbor::{Decode, Encode};
 
 use crate::error::{DamagedFileError, FileError};
-use crate::inclusion::LeafWithProof;
+use crate::origin::LeafWithProof;
 use crate::record::{TransferAudit, Withdrawal};
 
 /// Major type 2 in the first byte of a CBOR head.

@@ -26,12 +26,12 @@ use crate::contents::{
     BlindWithdrawal, EarlierSizeProof, FileNumberRange, FileProofs, LogProof, Manifest, ObjectPreamble,
     manifest_digest, part_len, view_digest, write_part,
 };
-use crate::inclusion::{LeafWithProof, LoggedLeaf};
 use crate::key::ReceiverKey;
 use crate::limits::{
     FILE_BLIND_WITHDRAWALS_MAX, FILE_BYTES_CLOSED, FILE_ITEMS_MAX, FILE_LOGS_MAX, FILE_REPEATS_MAX,
     FILE_SUSPENSIONS_MAX, LOG_EARLIER_MAX, ORIGIN_SHARE_BYTES_MAX, RECORD_ITEMS_MAX,
 };
+use crate::origin::{LeafWithProof, LoggedLeaf};
 use crate::partners::PartnerLinkKind;
 use crate::record::{ObjectItem, RecordError, TransferAudit, TransferItem, TransferShare, Withdrawal};
 
@@ -95,7 +95,7 @@ impl TransferDraft {
     }
 
     /// Whether a withdrawal may be added.
-    pub fn has_room_for_item(&self) -> bool {
+    fn has_room_for_item(&self) -> bool {
         self.items.len() < FILE_ITEMS_MAX
     }
 
@@ -336,7 +336,7 @@ pub struct LogState<'a> {
 
 /// A file whose contents are fixed.
 pub struct ClosedTransfer {
-    pub(crate) to: ReceiverKey,
+    to: ReceiverKey,
     pub(crate) manifest: Vec<u8>,
     pub(crate) records: Vec<EncodedTransferRecord>,
     pub(crate) rosters: Vec<Arc<VerifiedRoster>>,

@@ -8,9 +8,8 @@ use cresset_protocol::ids::{ConsortiumId, HubId, LogId, ObjectUuid, RosterVersio
 use cresset_protocol::membership::verify::RosterError;
 use thiserror::Error;
 
-use crate::inclusion::ProofError;
 use crate::key::Fingerprint;
-use crate::origin::OriginError;
+use crate::origin::{OriginError, ProofError};
 use crate::partners::PartnerLinkKind;
 use crate::record::{ReceivingHub, RecordError};
 
@@ -75,21 +74,6 @@ pub enum FileErrorKind {
     MissingRoster,
     /// Stop the import.
     TwoHistories,
-}
-
-impl FileErrorKind {
-    /// The name used in metrics and JSON.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Unreadable => "unreadable",
-            Self::Incomplete => "incomplete",
-            Self::Damaged => "damaged",
-            Self::Foreign => "foreign",
-            Self::TooLarge => "too-large",
-            Self::MissingRoster => "missing-roster",
-            Self::TwoHistories => "two-histories",
-        }
-    }
 }
 
 impl FileError {

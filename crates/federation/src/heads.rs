@@ -9,7 +9,7 @@ use minicbor::{Decode, Encode};
 
 use crate::contents::EarlierSizeProof;
 use crate::error::{DamagedFileError, FileError};
-use crate::inclusion::PartnerCheckpoint;
+use crate::origin::PartnerCheckpoint;
 
 /// A checkpoint that came in a verified file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]

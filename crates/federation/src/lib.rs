@@ -12,7 +12,6 @@ mod contents;
 mod draft;
 mod error;
 mod heads;
-mod inclusion;
 mod key;
 pub mod limits;
 mod origin;
@@ -22,7 +21,6 @@ mod verify;
 
 pub use self::contents::{BlindWithdrawal, FileNumberRange, PublicationDigest};
 pub use self::draft::{ClosedTransfer, DraftError, EncodedTransferRecord, LogState, TransferDraft, TransferHeader};
-pub use self::inclusion::{CachingVerifier, LoggedLeaf, ProofError};
 pub use self::origin::{OriginError, OriginProof, VerifiedOrigin, append_imported_share, extract_imported_share};
 pub use self::record::{
     ObjectItem, ReceivingHub, RecordError, TransferAudit, TransferItem, TransferShare, Withdrawal, file_name,
@@ -33,6 +31,7 @@ pub use cipher::DecryptingReader;
 pub use error::{DamagedFileError, FileError, FileErrorKind, ForeignFileError};
 pub use heads::{PartnerLogHead, PartnerLogHeads};
 pub use key::{Fingerprint, KeyFileError, ReceiverKey, ReceiverKeyPair};
+pub use origin::{CachingVerifier, LoggedLeaf, ProofError};
 pub use partners::{BRIDGE_ROLE, Partner, PartnerLinkKind, Partners, PartnersError, TransferDenial};
 
 #[cfg(test)]

@@ -25,14 +25,13 @@ use crate::contents::{
 };
 use crate::error::{DamagedFileError, FileError, ForeignFileError};
 use crate::heads::PartnerLogHeads;
-use crate::inclusion::{LeafWithProof, PartnerCheckpoint, ProofError};
 use crate::key::ReceiverKeyPair;
 use crate::limits::{
     FILE_BLIND_WITHDRAWALS_MAX, FILE_ITEMS_MAX, FILE_LOGS_MAX, FILE_RECORDS_MAX, FILE_REPEATS_MAX,
     FILE_SUSPENSIONS_MAX, LOG_EARLIER_MAX, MANIFEST_BYTES_MAX, OBJECT_FRONT_BYTES_MAX, ORIGIN_SHARE_BYTES_MAX,
     PROOFS_BYTES_MAX,
 };
-use crate::origin::{OriginProof, VerifiedOrigin, verify_origin};
+use crate::origin::{LeafWithProof, OriginProof, PartnerCheckpoint, ProofError, VerifiedOrigin, verify_origin};
 use crate::partners::{Partner, PartnerLinkKind, TransferDenial};
 use crate::record::{ItemTree, ObjectItem, ProvenItem, ReceivingHub, TransferItem, TransferShare, Withdrawal};
 

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use cresset_network::Routing;
 use cresset_network::proxy::{Proxy, ProxyError};
 use cresset_protocol::ids::SECONDS_PER_DAY;
-use cresset_protocol::membership::endpoint::DEFAULT_NETWORK;
+use cresset_protocol::membership::syntax::DEFAULT_NETWORK;
 use cresset_token::KeyStoreConfig;
 use serde::Deserialize;
 

@@ -21,8 +21,7 @@ use crate::frame::{self, Frame, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::{AttachmentRequest, ChunkRange, RequestRejection};
 use crate::peers::Peer;
-use crate::rate_limit::{RateLimitedResource, RateLimits};
-use crate::serve::{STREAM_LIFETIME_MAX, reject_and_close, serve_each};
+use crate::serve::{RateLimitedResource, RateLimits, STREAM_LIFETIME_MAX, reject_and_close, serve_each};
 
 /// Maximum number of chunks per request.
 pub const CHUNKS_PER_REQUEST_MAX: u32 = 4;

@@ -1,4 +1,5 @@
-//! Circuits: a carrier joins two streams, over which two hubs run their own handshake (`protocol-spec/07-transport.md`, 7.6).
+//! Paths other than a direct TCP connection: their settings, and circuits, in which a carrier joins two streams over
+//! which two hubs run their own handshake (`protocol-spec/07-transport.md`, 7.6).
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -9,10 +10,11 @@ use std::time::Duration;
 
 use cresset_protocol::ids::HubId;
 use cresset_tasks::JoinSetExt;
+use futures::future::Either;
 use futures::io::{ReadHalf, WriteHalf};
 use futures::{AsyncReadExt, AsyncWriteExt, StreamExt};
 use governor::{DefaultKeyedRateLimiter, Quota, RateLimiter};
-use libp2p::{PeerId, Stream};
+use libp2p::{PeerId, Stream, tcp};
 use libp2p_stream::IncomingStreams;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -23,9 +25,9 @@ use crate::behaviour::{CARRIED_PROTOCOL, CARRY_PROTOCOL};
 use crate::frame::{self, FRAME_TIMEOUT, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
-use crate::rate_limit::RateLimitedResource;
-use crate::serve::reject_and_close;
-use crate::transport::{CONNECT_TIMEOUT, MembershipReader, Tunnel};
+use crate::proxy::{self, Proxy};
+use crate::serve::{RateLimitedResource, reject_and_close};
+use crate::transport::{CONNECT_TIMEOUT, MembershipReader, Tunnel, TunnelStream};
 
 /// Circuits that begin or end at one hub. Half of a connection's streams remain for its own traffic.
 const CIRCUITS_PER_HUB_MAX: usize = 64;
@@ -235,4 +237,36 @@ impl Carrier {
         }
         Err(io::Error::other("this hub is no longer a carrier"))
     }
+}
+
+const DEFAULT_CARRIER_BYTES_PER_S: NonZeroU32 = NonZeroU32::new(8 << 20).expect("not zero");
+
+/// How a hub uses a proxy and carriers.
+#[derive(Clone, Debug)]
+pub struct Routing {
+    /// The proxy for all outgoing connections.
+    pub proxy: Option<Proxy>,
+    /// Whether this hub's own sessions may pass through a carrier.
+    pub use_carriers: bool,
+    /// As a carrier, the bytes per second that this hub forwards for each pair of hubs, in each direction.
+    pub carrier_bytes_per_s: NonZeroU32,
+}
+
+impl Default for Routing {
+    fn default() -> Self {
+        Self { proxy: None, use_carriers: true, carrier_bytes_per_s: DEFAULT_CARRIER_BYTES_PER_S }
+    }
+}
+
+pub(crate) async fn open_tunnel(
+    network: NetworkHandle,
+    proxy: Option<Proxy>,
+    tunnel: Tunnel,
+) -> io::Result<TunnelStream> {
+    Ok(match tunnel {
+        Tunnel::Proxy { host, port } => {
+            Either::Left(tcp::tokio::TcpStream(proxy::connect(proxy.as_ref(), &host, port).await?))
+        }
+        Tunnel::Carrier { carrier, to } => Either::Right(request_circuit(&network, carrier, to).await?),
+    })
 }

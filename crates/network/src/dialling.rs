@@ -12,9 +12,9 @@ use libp2p::{Multiaddr, PeerId, TransportError};
 use tokio::task::JoinSet;
 
 use crate::behaviour::Behaviour;
+use crate::carrier::Routing;
 use crate::peers::{DialAttempt, Peers};
 use crate::proxy::format_host_and_port;
-use crate::routing::Routing;
 use crate::transport::{Clock, Membership, MembershipReader, Tunnel, peer_id};
 use crate::{NetworkParts, resolve, to_multiaddr};
 

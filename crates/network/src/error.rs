@@ -6,7 +6,6 @@ use crate::transport::TlsError;
 
 /// An error while starting the network.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum NetworkError {
     #[error("the TLS identity is unusable")]
     Tls(#[from] TlsError),

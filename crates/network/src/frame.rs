@@ -198,7 +198,6 @@ pub(crate) async fn within<T>(
 
 /// An error while reading or writing frames.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum FrameError {
     /// The connection failed or the stream was closed.
     #[error("the stream failed")]

@@ -4,8 +4,7 @@ use cresset_protocol::ids::{HubId, RosterDigest, RosterVersion};
 use cresset_protocol::membership::roster::HubStatus;
 use tokio::sync::watch;
 
-use super::*;
-use crate::behaviour::Behaviour;
+use super::{Behaviour, *};
 use crate::transport::fixture::Consortium;
 use crate::transport::{AuthenticatedPeer, Membership, RosterRelation, Serial, peer_id};
 

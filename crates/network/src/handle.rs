@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cresset_protocol::ids::{HubId, LogId};
+use cresset_protocol::ids::{HeaderDigest, HubId, LogId};
 use cresset_protocol::limits::{ENVELOPE_RANGE_BYTES_MAX, FRAME_BYTES_MAX};
 use cresset_protocol::log::evidence::LeafPath;
 use cresset_protocol::membership::roster::SignedRoster;
@@ -22,8 +22,9 @@ use super::messages::{
 };
 use super::peers::{DialAttempt, Peer, Peers};
 use super::serve::EnvelopeBytes;
-use crate::rate_limit::RateLimits;
-use crate::serve::{StreamKind, is_delivery_within_size_limits, is_valid_entries_request, is_valid_envelopes_request};
+use crate::serve::{
+    RateLimits, StreamKind, is_delivery_within_size_limits, is_valid_entries_request, is_valid_envelopes_request,
+};
 use crate::transport::{Handshaker, Identity, TlsError};
 
 /// Maximum wait for a free stream slot on the connection.
@@ -257,7 +258,7 @@ impl NetworkHandle {
     pub async fn fetch_envelope(
         &self,
         hub: HubId,
-        header: cresset_protocol::ids::HeaderDigest,
+        header: HeaderDigest,
         bytes_max: u64,
         out: &mut (dyn Write + Send),
     ) -> Result<(), RequestError> {
@@ -393,7 +394,6 @@ impl Packages {
 
 /// Why a request to a peer failed.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum RequestError {
     /// No session with that hub.
     #[error("the hub is not connected")]

@@ -21,18 +21,14 @@ mod frame;
 #[cfg(any(test, feature = "test-util"))]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::missing_panics_doc, reason = "test code")]
 pub mod fuzzing;
-mod gated;
 mod gossip;
 mod handle;
 mod messages;
 mod peers;
 mod proposals;
 pub mod proxy;
-mod rate_limit;
 pub mod resolve;
-mod routing;
 mod serve;
-mod services;
 mod swarm_task;
 pub mod transport;
 mod views;
@@ -53,6 +49,7 @@ use crate::transport::{Clock, Identity, MembershipReader};
 pub use attachments::{
     AttachmentPiece, AttachmentSource, AttachmentStream, CHUNKS_PER_REQUEST_MAX, STREAMS_PER_HUB_MAX,
 };
+pub use carrier::Routing;
 pub use frame::FrameError;
 pub use handle::{NetworkHandle, Packages, RequestError};
 pub use messages::{
@@ -62,7 +59,6 @@ pub use messages::{
 };
 pub use peers::{DialAttempt, Peer};
 pub use proposals::ProposalHandler;
-pub use routing::Routing;
 pub use serve::{EnvelopeBytes, Serve};
 pub use views::{ViewHandler, ViewRequest};
 
@@ -113,7 +109,7 @@ pub struct Network {
     pub task: JoinHandle<()>,
 }
 
-pub(crate) fn to_multiaddr(address: SocketAddr) -> Multiaddr {
+fn to_multiaddr(address: SocketAddr) -> Multiaddr {
     Multiaddr::from(address.ip()).with(Protocol::Tcp(address.port()))
 }
 

@@ -13,8 +13,7 @@ use crate::behaviour::PROPOSALS_PROTOCOL;
 use crate::frame::{self, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
-use crate::rate_limit::RateLimitedResource;
-use crate::serve::{reject_and_close, serve_each};
+use crate::serve::{RateLimitedResource, reject_and_close, serve_each};
 
 /// Maximum duration of a request and its response.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(120);

@@ -156,7 +156,6 @@ fn read_credentials_as_base64(path: &Path) -> Result<Zeroizing<String>, ProxyErr
 
 /// Why the proxy settings are unusable. The messages never include a password.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ProxyError {
     /// The URL is malformed, or has a path or another scheme.
     #[error("`proxy` in [network] must have the form http://HOST:PORT")]

@@ -27,7 +27,7 @@ use super::messages::{LogResponse, RosterResponse};
 use super::peers::{Peer, Peers};
 use super::serve::RequestServer;
 use crate::messages::{LogRequest, RequestRejection, RosterRequest};
-use crate::rate_limit::{RateLimitedResource, RateLimits};
+use crate::serve::{RateLimitedResource, RateLimits};
 use crate::transport::{AuthenticatedPeer, MembershipReader, Tunnel, peer_id};
 
 const TICK: Duration = Duration::from_millis(250);

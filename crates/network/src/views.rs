@@ -18,8 +18,7 @@ use crate::frame::{self, FrameError};
 use crate::handle::{NetworkHandle, RequestError};
 use crate::messages::RequestRejection;
 use crate::peers::Peer;
-use crate::rate_limit::RateLimitedResource;
-use crate::serve::{reject_and_close, serve_each};
+use crate::serve::{RateLimitedResource, reject_and_close, serve_each};
 
 /// Time for the other hub to queue the request and build the view.
 const PREPARATION: Duration = Duration::from_secs(180);

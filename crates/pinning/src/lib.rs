@@ -3,7 +3,6 @@
 //! The crate is internal to Cresset's programs: its API may change in any release.
 
 pub mod key_exchange;
-pub mod secp384r1_mlkem1024;
 mod verifier;
 
 pub use verifier::{PinningVerifier, system_ca_bundle_path};

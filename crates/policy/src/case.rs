@@ -290,7 +290,6 @@ fn read_client(mut principal: CaseTableReader<'_>) -> Result<Client, CaseError> 
 
 /// An error from parsing a test case.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum CaseError {
     #[error("unknown key `{name}`: expected one of {known}")]
     Unknown {

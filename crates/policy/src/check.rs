@@ -10,23 +10,21 @@ use cedar_policy::ffi::DetailedError;
 use cedar_policy::{Policy, PolicySet, ValidationMode, ValidationResult};
 use serde::Serialize;
 
-use self::finding::UnlocatedFinding;
-use self::ineffective::ParsedPolicy;
-use self::leaks::LeakSearch;
 use crate::bundle::{Layer, PolicyBundle};
 use crate::decision::Rule;
-use crate::engine::{EngineBuilder, EngineError, RuleAnnotationError, bounds, is_impossible_policy_warning};
+use crate::engine::{EngineBuilder, EngineError, RuleAnnotationError, is_impossible_policy_warning};
 use crate::sharing::{self, Destination, Limit};
 use crate::source::{PolicySourceText, SHARING_FILE};
-use crate::statement::{Statement, split_statements};
+use crate::statement::{self, Statement, split_statements};
+use finding::UnlocatedFinding;
+use ineffective::ParsedPolicy;
+use leaks::LeakSearch;
 
 pub use self::finding::{PolicyFinding, Severity, SourceLocation, UncoveredRule};
 
-mod exits;
 mod finding;
 mod ineffective;
 mod leaks;
-mod scenarios;
 
 /// The result of checking a policy layer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -75,7 +73,7 @@ pub fn check(
     below: &[PolicyBundle],
 ) -> Result<PolicyCheckReport, EngineError> {
     // Cedar's parser and validator recurse, so they need a large stack.
-    bounds::run_with_large_stack(|| {
+    statement::run_with_large_stack(|| {
         let mut builder = EngineBuilder::new(below.first().ok_or(EngineError::Layers)?)?;
         for bundle in below {
             builder.add_bundle(bundle)?;
@@ -136,7 +134,7 @@ impl<'a> PolicyChecker<'a> {
     /// Rules are checked one by one, so that a mistake in one does not hide those in the others.
     fn check_and_load_statement(&mut self, statement: Statement<'a>) {
         // Check the size first, because deep nesting could overflow the parser's stack.
-        if let Some(excess) = bounds::find_exceeded_limit(statement.text) {
+        if let Some(excess) = statement::find_exceeded_limit(statement.text) {
             let hint = SPLIT.to_owned();
             let range = statement.keyword_range();
             return self.findings.push(UnlocatedFinding { severity: Severity::Error, message: excess, hint, range });

@@ -16,7 +16,6 @@ use crate::decision::{DEFAULT_DENY, Decision, EVALUATION_FAILED, Obligation, Out
 use crate::input::{CarrierScope, Client, DecisionContext, DecisionInput, HubPrincipal, MarkingClass, PolicyAction};
 use crate::sharing::{NOTICES, SharingTable};
 
-pub(crate) mod bounds;
 mod load;
 
 pub use crate::error::{EngineError, RuleAnnotationError};
@@ -35,7 +34,7 @@ pub const HISTORY_SUFFIX: &str = "+history";
 pub const TERMS_SUFFIX: &str = "+terms";
 
 /// Maximum number of cached decisions. A full cache is cleared, which affects only speed.
-pub const DECISIONS_CACHED_MAX: usize = 1 << 16;
+const DECISIONS_CACHED_MAX: usize = 1 << 16;
 
 /// The Cedar action whose `permit` rules attach obligations, such as redactions, to a release.
 const OBLIGE: &str = "oblige";

@@ -5,7 +5,6 @@ use thiserror::Error;
 
 /// An error from loading policy bundles.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 #[error("{}", self.problem())]
 pub enum EngineError {
     /// Not exactly one baseline first, then ascending layers.

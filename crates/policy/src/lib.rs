@@ -67,7 +67,6 @@ pub mod replay;
 pub mod sharing;
 pub mod source;
 mod statement;
-pub mod why_not;
 
 pub use self::decision::{Decision, Obligation, Outcome, Rule};
 pub use self::release::{Interventions, Overrides, ReleaseAudit};

@@ -264,7 +264,6 @@ impl ReleasePlan {
 
 /// An error from planning a release.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum PlanError {
     /// The first unit is not a container.
     #[error("the object does not start with its top-level fields (the container unit)")]

@@ -373,7 +373,6 @@ fn require_consistent(holds: bool, fault: &'static str) -> Result<(), ReleaseErr
 
 /// An error from encoding or decoding a decision table.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ReleaseError {
     /// Not canonical.
     #[error("release record cannot be decoded")]

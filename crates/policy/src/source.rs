@@ -128,7 +128,6 @@ pub fn files(directory: &Path, extension: &str) -> Result<Vec<PathBuf>, SourceEr
 
 /// An error from reading policy files.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum SourceError {
     /// A file cannot be read, or is not UTF-8.
     #[error("cannot read `{}`", path.display())]

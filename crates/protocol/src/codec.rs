@@ -16,7 +16,7 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use minicbor::{Decode, Encode};
+use minicbor::{Decode, Decoder, Encode, Encoder};
 use thiserror::Error;
 
 use crate::limits::{CBOR_ITEMS_MAX, EXTENSION_KEY_MIN, NESTING_DEPTH_MAX};
@@ -136,7 +136,7 @@ pub fn bytes_head(bytes: &[u8]) -> Option<(u64, usize)> {
     head.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
     head[0] ^= BYTE_STRING;
 
-    let mut number = minicbor::Decoder::new(&head);
+    let mut number = Decoder::new(&head);
     let length = number.u64().ok()?;
     Some((length, number.position())).filter(|(_, size)| *size <= bytes.len())
 }
@@ -149,7 +149,7 @@ pub fn map_entries(map: &[u8]) -> Result<BTreeMap<u64, &[u8]>, CodecError> {
     check_canonical(map)?;
 
     let shape = |error: minicbor::decode::Error| CodecError::Shape(error.to_string());
-    let mut decoder = minicbor::Decoder::new(map);
+    let mut decoder = Decoder::new(map);
     let mut entries = BTreeMap::new();
     for _ in 0..decoder.map().map_err(shape)?.unwrap_or_default() {
         let key = decoder.u64().map_err(shape)?;
@@ -177,7 +177,7 @@ pub(crate) fn decode_extension<E: Encode<()> + for<'b> Decode<'b, ()>>(map: &[u8
 /// The inverse of [`map_entries`].
 pub fn encode_map_entries(entries: &BTreeMap<u64, &[u8]>) -> Vec<u8> {
     let mut out = Vec::new();
-    minicbor::Encoder::new(VecWriter(&mut out)).map(entries.len() as u64).expect("writing to a Vec cannot fail");
+    Encoder::new(VecWriter(&mut out)).map(entries.len() as u64).expect("writing to a Vec cannot fail");
     for (key, value) in entries {
         out.extend_from_slice(&encode(key));
         out.extend_from_slice(value);
@@ -187,7 +187,6 @@ pub fn encode_map_entries(entries: &BTreeMap<u64, &[u8]>) -> Vec<u8> {
 
 /// Why bytes are not a canonical encoding.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum CodecError {
     /// Larger than the named limit of this document.
     #[error("{len} bytes where at most {max} are allowed")]
@@ -222,7 +221,6 @@ impl CodecError {
 
 /// A violation of the deterministic CBOR profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum CanonicalViolation {
     /// Input ends inside an item.
     #[error("truncated")]
@@ -400,7 +398,7 @@ impl<'a> CborValidator<'a> {
             && let Some(out) = &mut self.out
             && let Some(copied_entries) = copied_entries
         {
-            minicbor::Encoder::new(&mut *out).map(copied_count).expect("writing to a Vec cannot fail");
+            Encoder::new(&mut *out).map(copied_count).expect("writing to a Vec cannot fail");
             out.extend_from_slice(&copied_entries);
         }
         Ok(())

@@ -1,14 +1,20 @@
-//! Cursors: a key-value store for small named values, such as a connector's sync position.
+//! Cursors: a key-value store for small named values, such as a connector's sync position, numeric ids for clients that
+//! cannot use UUIDs, and content that has to survive a crash between two writes.
+//!
+//! Each numeric id belongs to the first UUID that claims it, permanently. Stashed content has a data key of its own, so
+//! that discarding it also erases it.
 
+use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use crate::db::{Batch, Db};
-use crate::error::Result;
-use crate::keys::Keys;
-use crate::schema::Cf;
+use cresset_protocol::ids::ObjectUuid;
+use zeroize::Zeroizing;
 
-mod numbers;
-mod stash;
+use crate::db::{Batch, Db, Row};
+use crate::erasure::DataKeyId;
+use crate::error::{Result, StoreError};
+use crate::keys::Keys;
+use crate::schema::{Cf, Key};
 
 type Observer = Box<dyn Fn(&str) + Send + Sync>;
 
@@ -62,7 +68,7 @@ impl Cursors {
 
     /// Up to `limit` cursors under `prefix`, in name order, starting at `from`. Names exclude the prefix.
     pub fn cursors_from(&self, prefix: &str, from: &str, limit: usize) -> Result<Vec<(String, Vec<u8>)>> {
-        let open = |(key, value): crate::db::Row| {
+        let open = |(key, value): Row| {
             let name = String::from_utf8_lossy(key.get(prefix.len()..).unwrap_or_default()).into_owned();
             Ok(self.keys.decrypt_row_if_sealed(Cf::Cursor, &key, value.into_vec())?.map(|value| (name, value)))
         };
@@ -111,5 +117,160 @@ impl Cursors {
             }
         }
         Ok(())
+    }
+
+    /// Assigns each UUID its first free candidate id, and returns those that did not get their first candidate. Idempotent.
+    pub fn claim_numbers(
+        &self,
+        uuids: &[ObjectUuid],
+        candidate: impl Fn(&ObjectUuid, u32) -> u32,
+    ) -> Result<Vec<(ObjectUuid, u32)>> {
+        let mut displaced = Vec::new();
+        for chunk in uuids.chunks(BATCH_MAX) {
+            let mut claims = self.find_claimable_ids(chunk, &candidate)?;
+            if !claims.new.is_empty() {
+                let _commit = self.db.lock_commit();
+                // Another thread may have claimed some of them since.
+                claims = self.find_claimable_ids(chunk, &candidate)?;
+                let mut batch = self.db.new_batch();
+                claims
+                    .new
+                    .iter()
+                    .for_each(|(number, uuid)| batch.put(Cf::Cursor, numeric_id_row_key(*number), uuid.as_bytes()));
+                batch.commit_unsynced()?;
+            }
+            displaced.append(&mut claims.displaced);
+        }
+        Ok(displaced)
+    }
+
+    /// The UUID to which a numeric id is assigned.
+    pub fn number_owner(&self, number: u32) -> Result<Option<ObjectUuid>> {
+        self.db.get(Cf::Cursor, numeric_id_row_key(number))?.map(decode_owner).transpose()
+    }
+
+    /// Finds, for each UUID, the first candidate id that is free or already its own. Writes nothing.
+    fn find_claimable_ids(
+        &self,
+        uuids: &[ObjectUuid],
+        candidate: &impl Fn(&ObjectUuid, u32) -> u32,
+    ) -> Result<NumericIdClaims> {
+        // Nearly every uuid gets its first candidate, so those are read together.
+        let first_keys: Vec<Key> = uuids.iter().map(|uuid| numeric_id_row_key(candidate(uuid, 0))).collect();
+        let first_rows = self.db.get_many(Cf::Cursor, &first_keys)?;
+
+        let mut claims = NumericIdClaims::default();
+        for (uuid, first_row) in uuids.iter().zip(first_rows) {
+            if !claims.try_claim(uuid, candidate(uuid, 0), first_row)? {
+                self.claim_fallback_numeric_id(&mut claims, uuid, candidate)?;
+            }
+        }
+        Ok(claims)
+    }
+
+    /// Tries the further candidates of a UUID whose first one belongs to another.
+    fn claim_fallback_numeric_id(
+        &self,
+        claims: &mut NumericIdClaims,
+        uuid: &ObjectUuid,
+        candidate: &dyn Fn(&ObjectUuid, u32) -> u32,
+    ) -> Result<()> {
+        for attempt in 1..ATTEMPTS_MAX {
+            let number = candidate(uuid, attempt);
+            let row = self.db.get(Cf::Cursor, numeric_id_row_key(number))?;
+            if claims.try_claim(uuid, number, row)? {
+                claims.displaced.push((*uuid, number));
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores content durably under the name of a cursor. Discard earlier content of that name first.
+    pub fn stash(&self, name: &str, content: &[u8]) -> Result<()> {
+        let encrypted = self.keys.data_keys()?.encrypt(&[(name.as_bytes(), content)])?;
+        let row = |(key, ciphertext): (DataKeyId, Vec<u8>)| [key.0.to_be_bytes().to_vec(), ciphertext].concat();
+        self.change_cursors(encrypted.into_iter().map(|one| (name.to_owned(), Some(row(one)))))
+    }
+
+    /// Stashed content; `None` if there is none, or if its key is gone.
+    pub fn stashed(&self, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>> {
+        let Some(row) = self.cursor(name)? else { return Ok(None) };
+        let Some((key, ciphertext)) = split_key_id_and_ciphertext(&row) else { return Ok(None) };
+        self.keys.data_keys()?.decrypt_own(key, name.as_bytes(), ciphertext)
+    }
+
+    /// Destroys stashed content.
+    ///
+    /// # Errors
+    /// An I/O or database error; the call can be repeated.
+    pub fn discard_stashed(&self, name: &str) -> Result<()> {
+        let Some(row) = self.cursor(name)? else { return Ok(()) };
+        // Destroy the key only if it decrypts this content: after a loss of `erase/`, its id may belong to another object.
+        if let Some((key, ciphertext)) = split_key_id_and_ciphertext(&row)
+            && self.keys.data_keys()?.decrypt_own(key, name.as_bytes(), ciphertext)?.is_some()
+        {
+            self.keys.data_keys()?.destroy(&[key])?;
+        }
+        self.change_cursors([(name.to_owned(), None)])
+    }
+}
+
+/// Prefix of the rows in the cursor family.
+const PREFIX: &[u8] = b"number/";
+/// Ids claimed in one write, so that a large event does not block other commits.
+const BATCH_MAX: usize = 1_024;
+/// Candidates tried for one UUID. With half of all ids taken, one UUID in 2^64 needs more.
+const ATTEMPTS_MAX: u32 = 64;
+
+#[derive(Default)]
+struct NumericIdClaims {
+    /// Ids that are not stored yet.
+    new: HashMap<u32, ObjectUuid>,
+    displaced: Vec<(ObjectUuid, u32)>,
+}
+
+impl NumericIdClaims {
+    /// Claims `number`, whose stored row is `row`, if it is free. Returns whether it now belongs to `uuid`.
+    fn try_claim(&mut self, uuid: &ObjectUuid, number: u32, row: Option<Vec<u8>>) -> Result<bool> {
+        let owner = match row {
+            Some(row) => decode_owner(row)?,
+            // An earlier UUID of this call may have claimed the id.
+            None => *self.new.entry(number).or_insert(*uuid),
+        };
+        Ok(owner == *uuid)
+    }
+}
+
+fn decode_owner(row: Vec<u8>) -> Result<ObjectUuid> {
+    row.try_into().map(ObjectUuid).map_err(|_| StoreError::Inconsistent { what: "numeric id" })
+}
+
+fn numeric_id_row_key(number: u32) -> Key {
+    Key::from_bytes(PREFIX).append(&number.to_be_bytes())
+}
+
+fn split_key_id_and_ciphertext(row: &[u8]) -> Option<(DataKeyId, &[u8])> {
+    let (key, ciphertext) = row.split_first_chunk()?;
+    Some((DataKeyId(u64::from_be_bytes(*key)), ciphertext))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn colliding_uuids_get_distinct_ids_that_survive_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let [a, b, c] = [1, 2, 3].map(|byte| ObjectUuid([byte; 16]));
+        let candidate = |_: &ObjectUuid, attempt: u32| 100 + attempt;
+        let store = crate::test_backend::open(dir.path());
+        assert_eq!(store.cursors.claim_numbers(&[a, b], candidate).unwrap(), [(b, 101)]);
+        drop(store);
+
+        let store = crate::test_backend::open(dir.path());
+        assert_eq!(store.cursors.claim_numbers(&[c, b, a], candidate).unwrap(), [(c, 102), (b, 101)]);
+        let owners = [100, 101, 102, 103].map(|number| store.cursors.number_owner(number).unwrap());
+        assert_eq!(owners, [Some(a), Some(b), Some(c), None]);
     }
 }

@@ -17,11 +17,11 @@ use cresset_protocol::codec;
 use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{DBIterator, DBRawIterator};
 
-use self::embedded::{CommitMode, RocksBackend, classify_error};
-use self::status::{Counters, StorageProblemTracker};
 use crate::error::{PostgresError, Result, StoreError};
 use crate::postgres::{Databases, PagedRows, PrefetchedRows};
 use crate::schema::{Cf, parse_trailing_number, range_end};
+use embedded::{CommitMode, RocksBackend, classify_error};
+use status::{Counters, StorageProblemTracker};
 
 pub(crate) use self::embedded::StoreLock;
 pub use self::embedded::StoreOptions;

@@ -5,10 +5,10 @@
 //! data key each, encrypted under it; a segment has its full length from the start, so that adding a key costs one data
 //! sync. Destroying a key rewrites its segment without it; the old file's blocks are freed.
 
-mod context;
 mod piece_cipher;
 pub(crate) mod segments;
 
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
@@ -25,9 +25,42 @@ use crate::postgres::{KeySlots, Snapshot};
 use crate::schema::{SLOTS_PER_SEGMENT, parse_trailing_number};
 use segments::{ERASED, KEY_BYTES, SLOT_BYTES, TAG_BYTES, data_keys_error, slot_offset};
 
-pub(crate) use self::piece_cipher::{DICTIONARY, PieceCipher};
-pub(crate) use context::EncryptionContext;
+pub(crate) use piece_cipher::{DICTIONARY, PieceCipher};
 pub use segments::DataKeyId;
+
+/// Associated data that binds a ciphertext to its location.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct EncryptionContext(Vec<u8>);
+
+impl EncryptionContext {
+    pub(crate) fn new(parts: &[&[u8]]) -> Self {
+        Self(parts.concat())
+    }
+
+    /// The associated data for an uncompressed secret stored in one row.
+    pub(crate) fn plain_associated_data(&self) -> Vec<u8> {
+        self.associated_data(CiphertextLayout::Whole, PlaintextEncoding::Plain)
+    }
+
+    /// Covers layout and encoding, so that a piece cannot be mistaken for a whole value, or compressed data for plain data.
+    fn associated_data(&self, layout: CiphertextLayout, encoding: PlaintextEncoding) -> Vec<u8> {
+        let layout: &[u8] = if layout == CiphertextLayout::Pieces { b"pieces" } else { b"" };
+        let encoding: &[u8] = if encoding == PlaintextEncoding::Lz4 { b"lz4" } else { b"" };
+        AT_REST.message(&[encoding, layout, &self.0])
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CiphertextLayout {
+    Whole,
+    Pieces,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PlaintextEncoding {
+    Plain,
+    Lz4,
+}
 
 /// Keys derived from the key-encryption key. They are not stored, so backups and token changes need not handle them.
 pub(crate) struct DerivedKeys {
@@ -77,8 +110,7 @@ impl DataKeys {
             None => {
                 // Set aside segments that were encrypted under a lost key-encryption key.
                 for segment in segments::list(dir)?.into_values() {
-                    std::fs::rename(&segment, segment.with_extension("orphaned"))
-                        .map_err(StoreError::from_io(&segment))?;
+                    fs::rename(&segment, segment.with_extension("orphaned")).map_err(StoreError::from_io(&segment))?;
                 }
                 let kek = Zeroizing::new(random_byte_array::<KEY_BYTES>(dir)?.to_vec());
                 let wrapped = keys.wrap(name, AT_REST.as_bytes(), &kek)?;
@@ -114,7 +146,7 @@ impl DataKeys {
             return Ok(());
         }
         handle()?;
-        std::fs::remove_file(&marker).map_err(StoreError::from_io(&marker))?;
+        fs::remove_file(&marker).map_err(StoreError::from_io(&marker))?;
         sync_folder(dir)
     }
 
@@ -139,7 +171,7 @@ impl DataKeys {
         if !path.exists() {
             return Ok(());
         }
-        let wrapped = std::fs::read(&path).map_err(StoreError::from_io(&path))?;
+        let wrapped = fs::read(&path).map_err(StoreError::from_io(&path))?;
         let kek = keys.unwrap(name, AT_REST.as_bytes(), &wrapped)?;
         write_atomically(&path, &keys.wrap(name, AT_REST.as_bytes(), &kek)?)
     }
@@ -381,7 +413,7 @@ impl std::fmt::Debug for DataKeys {
 /// database was restored.
 fn find_next_slot(dir: &Path) -> Result<u64> {
     let Some((segment, path)) = segments::list(dir)?.pop_last() else { return Ok(0) };
-    let bytes = std::fs::read(&path).map_err(StoreError::from_io(&path))?;
+    let bytes = fs::read(&path).map_err(StoreError::from_io(&path))?;
     let used = bytes
         .rchunks(SLOT_BYTES)
         .position(|slot| slot.iter().any(|byte| *byte != 0))

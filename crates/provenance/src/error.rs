@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use std::io::ErrorKind;
+
 use cresset_crypto::RandomnessError;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::{LeafIndex, LogId, TreeSize};
@@ -11,7 +13,6 @@ const REFUSED: &str = "database error";
 const DISK_HINT: &str = "check the disk; the node resumes once it can write again, and nothing acknowledged is lost";
 
 #[derive(Debug, Error)]
-#[non_exhaustive]
 #[error("{}", self.problem())]
 pub enum StoreError {
     /// Another process has the database open.
@@ -213,7 +214,7 @@ impl StoreError {
     pub fn is_of_one_payload(&self) -> bool {
         match self {
             Self::Erased | Self::PayloadLost | Self::DataKeys { .. } => true,
-            Self::Io { source, .. } => source.kind() == std::io::ErrorKind::NotFound,
+            Self::Io { source, .. } => source.kind() == ErrorKind::NotFound,
             _ => false,
         }
     }
@@ -226,7 +227,7 @@ impl StoreError {
     pub(crate) fn from_io(path: impl Into<PathBuf>) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.into();
         move |source| match source.kind() {
-            std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => Self::DiskFull { path },
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Self::DiskFull { path },
             _ => Self::Io { path, source },
         }
     }
@@ -259,7 +260,6 @@ impl From<RandomnessError> for StoreError {
 /// An error of the PostgreSQL back end. A [`Store`](crate::Store) returns it as
 /// [`StoreError::Postgres`].
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-#[non_exhaustive]
 #[error("{}", self.problem())]
 pub enum PostgresError {
     #[error("invalid PostgreSQL setting `{setting}`: {reason}")]

@@ -18,19 +18,18 @@ use cresset_protocol::log::bundle::{
     leaf_bundles, policy_path, roster_path, twin_path,
 };
 use cresset_protocol::log::bundle_signature::Period;
-use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::log::checkpoint::{KeyHint, Note, Origin};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
-use cresset_protocol::log::note::{KeyHint, Note};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::tile::{TILE_WIDTH, tiles_of};
 use cresset_protocol::membership::roster::{RosterBody, SignedRoster};
 use cresset_protocol::sync::heartbeat::SLOT_S;
 
-use self::writer::BundleWriter;
 use crate::error::{Result, StoreError};
 use crate::logs::{LogRecord, StoredHead};
 use crate::store::Store;
+use writer::BundleWriter;
 
 pub use self::writer::{BundleDestination, UnfinishedBundle};
 
@@ -40,10 +39,6 @@ pub struct BundleScope {
     pub consortium: ConsortiumId,
     /// The hub's own log.
     pub own: LogId,
-    /// Logs to export.
-    pub logs: LogSelection,
-    /// Which commitment openings (the records behind the leaves) of this hub's log to include.
-    pub openings: OpeningSelection,
     /// Whether to include the encrypted backups of other hubs' private log records.
     pub backups: BackupSelection,
     /// Signed rosters by ascending version. Conflicting rosters of one version are in the order of acceptance.
@@ -52,24 +47,6 @@ pub struct BundleScope {
     pub suspensions: Vec<u8>,
     /// Time of the export.
     pub created: UnixSeconds,
-}
-
-/// Which logs to export.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LogSelection {
-    /// This hub's logs and all mirrors.
-    All,
-    /// Only the listed logs.
-    Only(BTreeSet<LogId>),
-}
-
-/// Which commitment openings (the records behind the leaves) of this hub's log to export.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OpeningSelection {
-    /// Public and private records, with their auditor-only data. For the hub's own auditor.
-    Private,
-    /// Only the records that every hub can read.
-    PublicOnly,
 }
 
 /// Whether to export the backups of other hubs' private log records. Only those hubs and the roster's auditors can decrypt them.
@@ -120,10 +97,7 @@ impl Store {
         mut selection: RecordSelection<'_>,
     ) -> Result<UnfinishedBundle> {
         let mut writer = BundleWriter::create(destination, scope.created, 0o666)?;
-        let mut records = self.logs.logs()?;
-        if let LogSelection::Only(ids) = &scope.logs {
-            records.retain(|record| ids.contains(&record.id));
-        }
+        let records = self.logs.logs()?;
 
         // All sizes are fixed before the first file is written. Logs grow during a long export, and a HEADS leaf that names
         // more of another log than the bundle has makes the audit INCOMPLETE.
@@ -179,9 +153,9 @@ impl Store {
         self.export_tiles(writer, record, size)?;
 
         // Then the entries (leaves). The private records behind them (openings) are exported only from this hub's own
-        // log, and only if the scope asks for them.
+        // log.
         let is_own = record.id == scope.own;
-        if is_own && scope.openings == OpeningSelection::Private {
+        if is_own {
             // Where `selection` withholds a record, the entry's additional audit data is withheld too.
             let withheld = self.export_leaves(writer, record, size, 0..size.0, Some(selection))?;
             self.export_audit_parts(writer, record, 0..size.0, &withheld)?;
@@ -572,7 +546,7 @@ impl CheckpointSelector {
 #[cfg(test)]
 mod tests {
     use cresset_protocol::ids::NodeHash;
-    use cresset_protocol::log::note::SignatureLine;
+    use cresset_protocol::log::checkpoint::SignatureLine;
     use cresset_protocol::log::writer::Head;
 
     use super::*;

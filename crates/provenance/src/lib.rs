@@ -65,7 +65,6 @@ pub mod withdrawal;
 mod db;
 mod files;
 mod key_expiry;
-mod migration;
 mod open;
 mod prefetch;
 mod progress;
@@ -73,7 +72,6 @@ mod rebuilt;
 mod record;
 mod rot;
 mod schema;
-mod sweep;
 
 // Shared with the integration tests, which know this crate by its name.
 #[cfg(test)]

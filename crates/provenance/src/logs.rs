@@ -21,11 +21,11 @@ use cresset_protocol::log::writer::Head;
 use minicbor::{Decode, Encode};
 use parking_lot::{Mutex, RwLock};
 
-use self::tree::{BUNDLE_LEAVES, EdgeTiles, LogTree};
 use crate::db::{Batch, CborRow, Db, decode_row_with_key_number};
 use crate::error::{Result, StoreError};
 use crate::record::ObjectRef;
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
+use tree::{BUNDLE_LEAVES, EdgeTiles, LogTree};
 
 /// A registered log.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

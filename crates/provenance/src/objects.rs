@@ -35,7 +35,7 @@ pub struct NewObject {
 }
 
 /// Longest indexed value; longer ones are indexed by their beginning.
-pub const OBSERVABLE_BYTES_MAX: usize = 512;
+const OBSERVABLE_BYTES_MAX: usize = 512;
 
 impl Objects {
     /// One object's record.

@@ -12,7 +12,7 @@ use crate::error::{Result, StoreError};
 use crate::schema::{Cf, Key, SIGHTING_ROW};
 
 /// Maximum sightings per event and reporter. The newest are kept.
-pub const SIGHTINGS_PER_REPORTER_MAX: usize = 1_000;
+const SIGHTINGS_PER_REPORTER_MAX: usize = 1_000;
 
 /// A sighting and the event that it is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

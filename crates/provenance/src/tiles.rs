@@ -4,11 +4,11 @@
 //! checkpoint is written last, so that a reader finds every tile that it covers.
 
 use std::collections::BTreeSet;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use cresset_protocol::ids::{LogId, TreeSize};
+use cresset_protocol::ids::{LeafIndex, LogId, TreeSize};
 use cresset_protocol::log::bundle::{encode_leaves, leaf_bundles};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::tile::{TILE_WIDTH, number_path, tiles_of};
@@ -79,7 +79,7 @@ impl Store {
     /// The largest signed head whose leaves are all here. A mirror may hold a newer one.
     fn find_newest_complete_head(&self, log: &LogId) -> Result<StoredHead> {
         let stored = self.logs.log_size(log)?;
-        let absent = StoreError::OutOfRange { index: cresset_protocol::ids::LeafIndex(0), size: stored };
+        let absent = StoreError::OutOfRange { index: LeafIndex(0), size: stored };
         if let Some(head) = self.logs.head(log)?.filter(|head| head.head.size <= stored) {
             return Ok(head);
         }
@@ -90,7 +90,7 @@ impl Store {
     /// Records or checks which log the directory holds. An interrupted export has no checkpoint to identify it.
     fn claim_export_directory(&self, log: &LogId, path: &Path) -> Result<()> {
         let name = format!("{}\n{log}\n", self.logs.log(log)?.origin);
-        match std::fs::read_to_string(path) {
+        match fs::read_to_string(path) {
             Ok(existing) if existing == name => Ok(()),
             Ok(_) => Err(StoreError::Foreign { what: "log; export to an empty directory" }),
             Err(error) if error.kind() == ErrorKind::NotFound => write_atomically(path, name.as_bytes()),
@@ -100,7 +100,7 @@ impl Store {
 
     /// Fails unless an earlier export is a prefix of this log, so that tiles of two histories are never mixed.
     fn check_earlier_export_is_prefix(&self, log: &LogId, checkpoint: &Path, head: &StoredHead) -> Result<()> {
-        let Ok(note) = std::fs::read_to_string(checkpoint) else { return Ok(()) };
+        let Ok(note) = fs::read_to_string(checkpoint) else { return Ok(()) };
         if let Ok((earlier, _)) = SignedCheckpoint::claims(&note)
             && earlier.origin.as_str() == self.logs.log(log)?.origin
             && earlier.size <= head.head.size
@@ -139,7 +139,7 @@ impl TileFileWriter<'_> {
             // The full tile takes the place of its partial ones.
             let partial = PathBuf::from(format!("{}.p", target.display()));
             if partial.is_dir() {
-                std::fs::remove_dir_all(&partial).map_err(StoreError::from_io(&partial))?;
+                fs::remove_dir_all(&partial).map_err(StoreError::from_io(&partial))?;
             }
         }
         Ok(())
@@ -149,9 +149,9 @@ impl TileFileWriter<'_> {
 /// Writes a synced temporary file and renames it, so that a power cut cannot leave a partial file.
 fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
     let folder = path.parent().unwrap_or(Path::new("."));
-    std::fs::create_dir_all(folder).map_err(StoreError::from_io(folder))?;
+    fs::create_dir_all(folder).map_err(StoreError::from_io(folder))?;
     let new = folder.join(".new");
     let written = File::create(&new).and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()));
     written.map_err(StoreError::from_io(&new))?;
-    std::fs::rename(&new, path).map_err(StoreError::from_io(path))
+    fs::rename(&new, path).map_err(StoreError::from_io(path))
 }

@@ -6,13 +6,13 @@
 //!
 //! [`PostgresFiles`](crate::postgres::PostgresFiles) are not touched: the caller copies them first.
 
+use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
 use cresset_crypto::random_bytes;
 use thiserror::Error;
 
-use self::KeyAndFenceStorage::{Directories, Tables};
 use crate::db::{Db, MOVE_KEY, MigrationMarker, StoreLock, StoreOptions};
 use crate::erasure::{KEK, RESTORED, segments};
 use crate::error::{Result, StoreError};
@@ -21,6 +21,7 @@ use crate::open::open_and_upgrade_embedded;
 use crate::postgres::{Databases, Durability, FENCES, KeySlots, Lease, PagedRows, PostgresBatch, Row, Snapshot};
 use crate::record::{IDENTITY_KEY, StoreIdentity};
 use crate::schema::{Cf, SLOTS_PER_SEGMENT, parse_trailing_number, range_end};
+use KeyAndFenceStorage::{Directories, Tables};
 
 /// Rows are written, and progress is reported, in steps of this size.
 const STEP_BYTES: usize = 2 << 20;
@@ -55,7 +56,6 @@ pub struct MigrationTotals {
 
 /// Why a migration did not finish.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum MigrateError {
     /// The source is empty, or is itself an unfinished copy.
     #[error("the source holds no complete store\nhint: check the direction of the migration")]
@@ -135,7 +135,7 @@ pub fn prepare_restore(target: &Lease, directories: &EmbeddedStorePaths<'_>) -> 
     }
 
     let Some((_, kek)) = side.read_rows(MigrationPart::Kek)?.next().transpose()? else { return Ok(()) };
-    if std::fs::read(directories.data_keys.join(KEK)).is_ok_and(|other| other != kek) {
+    if fs::read(directories.data_keys.join(KEK)).is_ok_and(|other| other != kek) {
         return Err(MigrateError::TargetInUse);
     }
     let snapshot = Snapshot::begin(&target.databases).map_err(StoreError::from)?;
@@ -344,7 +344,7 @@ impl MigrationPart {
 impl<'a> MigrationSide<'a> {
     fn open_embedded(directories: &EmbeddedStorePaths<'a>) -> Result<Self> {
         let path = directories.database;
-        std::fs::create_dir_all(path).map_err(StoreError::from_io(path))?;
+        fs::create_dir_all(path).map_err(StoreError::from_io(path))?;
         let db = open_and_upgrade_embedded(path, &StoreOptions::default(), StoreLock::acquire(path)?)?;
         Ok(Self { db, keys_and_fences: Directories(*directories) })
     }
@@ -523,7 +523,7 @@ fn read_fence_files(dir: &Path) -> Result<Vec<Row>> {
     let mut files = Vec::new();
     for entry in list_entries(dir)? {
         if let Some(name) = entry.file_name().into_string().ok().filter(|name| is_fence_file_name(name)) {
-            files.push((name.into_bytes(), std::fs::read(entry.path()).map_err(StoreError::from_io(entry.path()))?));
+            files.push((name.into_bytes(), fs::read(entry.path()).map_err(StoreError::from_io(entry.path()))?));
         }
     }
     files.sort();
@@ -536,7 +536,7 @@ fn write_private_file(dir: &Path, name: &str, content: &[u8]) -> Result<()> {
 }
 
 fn remove_file_if_present(path: &Path) -> Result<()> {
-    match std::fs::remove_file(path) {
+    match fs::remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed.map_err(StoreError::from_io(path)),
     }

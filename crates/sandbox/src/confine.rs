@@ -1,9 +1,9 @@
-//! Takes from the calling process all that a parser does not need.
+//! The side of the confined process, which gives up all that a parser does not need.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs::File;
-use std::io;
+use std::io::{self, Read, Write};
 use std::os::unix::net::UnixDatagram;
 
 use landlock::{ABI, Access, AccessFs, AccessNet, Ruleset, RulesetAttr, RulesetError, Scope};
@@ -15,7 +15,7 @@ use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
 };
 
-use crate::message::Protections;
+use crate::message::{JobHeader, Protections};
 
 /// The process still gets a tenth of a busy core.
 const NICE: i32 = 10;
@@ -44,7 +44,7 @@ const ALLOWED_CALLS: [libc::c_long; 17] = [
 ];
 
 /// Sets the limits on time and memory, and makes the process yield to the hub.
-pub(crate) fn limit_resources(processor_seconds: u64, memory_bytes: u64) -> io::Result<()> {
+fn limit_resources(processor_seconds: u64, memory_bytes: u64) -> io::Result<()> {
     lower_limit(Resource::Cpu, processor_seconds)?;
     lower_limit(Resource::Data, memory_bytes)?;
 
@@ -67,7 +67,7 @@ fn lower_limit(resource: Resource, limit: u64) -> io::Result<()> {
 }
 
 /// Applies each protection that the kernel offers. One counts only if it then refuses what it should.
-pub(crate) fn confine_process() -> Protections {
+fn confine_process() -> Protections {
     let has_landlock = apply_landlock().is_ok() && is_refused(File::open("/"));
     let has_seccomp = apply_seccomp().is_ok() && is_refused(UnixDatagram::unbound());
     Protections { has_landlock, has_seccomp }
@@ -109,4 +109,30 @@ fn apply_seccomp() -> Result<(), Box<dyn Error>> {
 fn require_argument(position: u8, comparison: SeccompCmpOp, value: i32) -> Result<Vec<SeccompRule>, Box<dyn Error>> {
     let condition = SeccompCondition::new(position, SeccompCmpArgLen::Dword, comparison, u64::try_from(value)?)?;
     Ok(vec![SeccompRule::new(vec![condition])?])
+}
+
+/// Confines this process for good, reads one job from standard input, and writes the result of `handle` to standard output.
+/// `handle` gets the request and the file. Call this first in `main`, before any thread starts.
+///
+/// # Errors
+/// Fails if a limit cannot be set, or if the caller has gone.
+pub fn serve(handle: impl FnOnce(&[u8], &[u8]) -> Vec<u8>) -> io::Result<()> {
+    let mut input = io::stdin().lock();
+    let mut output = io::stdout().lock();
+
+    let header = JobHeader::read_from(&mut input)?;
+    limit_resources(header.processor_seconds, header.memory_bytes)?;
+    output.write_all(&[confine_process().to_byte()])?;
+    output.flush()?;
+
+    let request = read_bytes(&mut input, header.request_bytes)?;
+    let file = read_bytes(&mut input, header.file_bytes)?;
+    output.write_all(&handle(&request, &file))?;
+    output.flush()
+}
+
+fn read_bytes(input: &mut impl Read, length: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
+    input.read_exact(&mut bytes)?;
+    Ok(bytes)
 }

@@ -7,11 +7,10 @@
 
 #![deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 
-mod child;
 mod confine;
 mod message;
 mod parent;
 
-pub use child::serve;
+pub use confine::serve;
 pub use message::{Limits, Protections};
 pub use parent::{Job, SandboxError, SandboxOutput, run};

@@ -93,3 +93,23 @@ fn a_checkpoint_has_one_path() {
     assert_eq!(parse_response_path(&response_path(&log, size)), Some((log, size)));
     assert_eq!(parse_response_path(&format!("timestamps/{log}/300.tsr")), None);
 }
+
+#[test]
+fn only_the_signer_needs_the_key_usage() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(authority) = OpensslAuthority::with_intermediate(directory.path(), "") else { return };
+    let root = TimestampAuthorities::parse(&std::fs::read(authority.root_certificate_path()).unwrap()).unwrap();
+    let read = |name: &str| CertificateDer::from_pem_file(directory.path().join(name)).unwrap();
+    for (usage, is_accepted) in
+        [("-addext extendedKeyUsage=timeStamping", true), ("-addext extendedKeyUsage=serverAuth", false), ("", false)]
+    {
+        authority.issue_certificate_and_key(
+            "leaf",
+            "intermediate",
+            &format!("-addext basicConstraints=CA:FALSE {usage}"),
+        );
+        let signer = TimestampSigner { certificate: read("leaf.pem"), others: vec![read("intermediate.pem")] };
+        let now = UnixSeconds(UnixTime::now().as_secs() + 60);
+        assert_eq!(signer.verify_chain(&root, now).is_ok(), is_accepted, "{usage}");
+    }
+}

@@ -6,20 +6,20 @@ use std::time::Instant;
 
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 
-use crate::error::KeyStoreError;
+use crate::error::{KeyStoreError, Result};
 use crate::file::FileKeyStore;
 use crate::isolated::IsolatedKeyStore;
 use crate::keystore::KeyStore;
 use crate::pin::{Pin, PinSource};
 use crate::pkcs11::Pkcs11KeyStore;
-use crate::pkcs11::backoff::Backoff;
+use crate::pkcs11::fault::Backoff;
 pub use crate::settings::{FileConfig, KeyStoreConfig, Pkcs11Config, TokenSelector};
 
 /// Opens the configured key store, reading the PIN and logging in once.
 ///
 /// # Errors
 /// [`KeyStoreError`] if the store cannot be used. Never retry after [`KeyStoreError::PinRefused`].
-pub fn open(config: &KeyStoreConfig) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
+pub fn open(config: &KeyStoreConfig) -> Result<Arc<dyn KeyStore>> {
     match config {
         KeyStoreConfig::File(file) => Ok(Arc::new(FileKeyStore::open(&file.directory)?)),
         KeyStoreConfig::Pkcs11(pkcs11) => {
@@ -39,7 +39,7 @@ pub fn open(config: &KeyStoreConfig) -> Result<Arc<dyn KeyStore>, KeyStoreError>
 ///
 /// # Errors
 /// As [`open`], and [`KeyStoreError::Signer`] if the child process fails before it opens the token.
-pub fn open_isolated(config: &KeyStoreConfig, signer: fn() -> Command) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
+pub fn open_isolated(config: &KeyStoreConfig, signer: fn() -> Command) -> Result<Arc<dyn KeyStore>> {
     if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
         tracing::warn!(%error, "cannot disable core dumps, which could contain secrets");
     }
@@ -56,7 +56,7 @@ pub fn open_isolated(config: &KeyStoreConfig, signer: fn() -> Command) -> Result
 }
 
 /// Repeats `open` after each transient error. None of those follows a login that the token could have counted as failed.
-fn retry_while_unavailable<T>(open: impl Fn() -> Result<T, KeyStoreError>) -> Result<T, KeyStoreError> {
+fn retry_while_unavailable<T>(open: impl Fn() -> Result<T>) -> Result<T> {
     let mut backoff = Backoff::default();
     loop {
         let result = open();
@@ -71,6 +71,6 @@ fn retry_while_unavailable<T>(open: impl Fn() -> Result<T, KeyStoreError>) -> Re
     }
 }
 
-fn read_pin(config: &Pkcs11Config) -> Result<Pin, KeyStoreError> {
+fn read_pin(config: &Pkcs11Config) -> Result<Pin> {
     Ok(config.pin.read(&format!("the token with {}", config.token))?)
 }

@@ -6,7 +6,7 @@ use cresset_protocol::membership::digest::p384_spki;
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest, PossessionProofs, possession_bytes};
 use cresset_protocol::signing::{LogSignatures, P384Signature};
 
-use crate::error::KeyStoreError;
+use crate::error::Result;
 use crate::keystore::{KeyName, KeyStore};
 
 const SEQUENCE: u8 = 0x30;
@@ -40,7 +40,7 @@ impl HubKeyNames {
     ///
     /// # Errors
     /// Never fails, because the standard names are valid.
-    pub fn standard() -> Result<Self, KeyStoreError> {
+    pub fn standard() -> Result<Self> {
         Ok(Self {
             tls: KeyName::new("tls")?,
             authentication: KeyName::new("auth")?,
@@ -55,7 +55,7 @@ impl HubKeyNames {
 ///
 /// # Errors
 /// As [`KeyStore::sign_p384`].
-pub fn certificate_request(store: &dyn KeyStore, key: &KeyName, domain: &str) -> Result<Vec<u8>, KeyStoreError> {
+pub fn certificate_request(store: &dyn KeyStore, key: &KeyName, domain: &str) -> Result<Vec<u8>> {
     let public = store.p384(key)?;
     let common_name = encode_tlv(SEQUENCE, &[&COMMON_NAME, &encode_tlv(UTF8_STRING, &[domain.as_bytes()])]);
     let subject = encode_tlv(SEQUENCE, &[&encode_tlv(SET, &[&common_name])]);
@@ -65,11 +65,7 @@ pub fn certificate_request(store: &dyn KeyStore, key: &KeyName, domain: &str) ->
 }
 
 /// Signs the request's digest with every signing key of the hub.
-pub fn prove_possession(
-    store: &dyn KeyStore,
-    names: &HubKeyNames,
-    body: &EnrolmentBody,
-) -> Result<EnrolmentRequest, KeyStoreError> {
+pub fn prove_possession(store: &dyn KeyStore, names: &HubKeyNames, body: &EnrolmentBody) -> Result<EnrolmentRequest> {
     let message = possession_bytes(&body.digest());
     let possession = PossessionProofs {
         tls: store.sign_p384(&names.tls, &message)?,

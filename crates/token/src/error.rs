@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use crate::pin::PinError;
 
+/// The result of an operation of a key store.
+pub type Result<T, E = KeyStoreError> = std::result::Result<T, E>;
+
 /// A key store operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyStoreError {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cresset_protocol::membership::roster::PqCustody;
 use zeroize::Zeroizing;
 
-use crate::error::KeyStoreError;
+use crate::error::{KeyStoreError, Result};
 use crate::keystore::{KeyKind, KeyName, KeyStore};
 
 /// Combines a new and a former key store. Keys are looked up in the new store first.
@@ -20,10 +20,7 @@ impl HandoverKeyStore {
         Self { next, former }
     }
 
-    fn call_with_fallback<T>(
-        &self,
-        operation: impl Fn(&dyn KeyStore) -> Result<T, KeyStoreError>,
-    ) -> Result<T, KeyStoreError> {
+    fn call_with_fallback<T>(&self, operation: impl Fn(&dyn KeyStore) -> Result<T>) -> Result<T> {
         match operation(&*self.next) {
             Err(KeyStoreError::NotFound { .. }) => operation(&*self.former),
             result => result,
@@ -41,14 +38,14 @@ impl KeyStore for HandoverKeyStore {
     }
 
     /// Probes both tokens. It is enough that one of them has the key.
-    fn probe(&self, wrapping_key: &KeyName) -> Result<(), KeyStoreError> {
+    fn probe(&self, wrapping_key: &KeyName) -> Result<()> {
         match (self.next.probe(wrapping_key), self.former.probe(wrapping_key)) {
             (Err(KeyStoreError::NotFound { .. }), other) | (other, Err(KeyStoreError::NotFound { .. })) => other,
             (next, former) => next.and(former),
         }
     }
 
-    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>> {
         // A second signing key of one name would be ambiguous. A former wrapping key may stay, to unwrap older secrets.
         if kind != KeyKind::Wrapping {
             match self.former.public_key(name, kind) {
@@ -61,19 +58,19 @@ impl KeyStore for HandoverKeyStore {
         self.next.generate(name, kind)
     }
 
-    fn public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+    fn public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>> {
         self.call_with_fallback(|store| store.public_key(name, kind))
     }
 
-    fn sign(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+    fn sign(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>> {
         self.call_with_fallback(|store| store.sign(name, kind, message))
     }
 
-    fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+    fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
         self.call_with_fallback(|store| store.wrap(name, context, secret))
     }
 
-    fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
+    fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         match self.next.unwrap(name, context, wrapped) {
             Err(KeyStoreError::NotFound { .. } | KeyStoreError::NotAuthentic { .. }) => {
                 self.former.unwrap(name, context, wrapped)
@@ -82,7 +79,7 @@ impl KeyStore for HandoverKeyStore {
         }
     }
 
-    fn destroy(&self, name: &KeyName) -> Result<(), KeyStoreError> {
+    fn destroy(&self, name: &KeyName) -> Result<()> {
         self.former.destroy(name)?;
         self.next.destroy(name)
     }

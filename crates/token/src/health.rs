@@ -1,6 +1,6 @@
 //! A store's health status. It has its own lock, so that a status request never waits for a slow token call.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 use crate::error::KeyStoreError;
 
@@ -31,11 +31,11 @@ impl KeyStoreHealth {
     }
 
     fn set_problem(&self, problem: Option<&'static str>) {
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = problem;
+        *self.trouble.lock() = problem;
     }
 
     pub(crate) fn current_problem(&self) -> Option<&'static str> {
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.trouble.lock()
     }
 }
 

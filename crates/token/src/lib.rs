@@ -40,11 +40,9 @@ pub mod keystore;
 pub mod pin;
 pub mod pkcs11;
 
-mod ec_point;
 mod health;
 mod permits;
 mod settings;
-mod signature_check;
 mod software;
 
 pub use self::keystore::{KeyKind, KeyName, KeyStore};

@@ -1,7 +1,8 @@
 //! A bounded number of operations in flight.
 
-use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
 
 use crate::error::KeyStoreError;
 
@@ -25,9 +26,8 @@ impl Permits {
 
     /// Waits until another operation ends, if need be.
     pub(crate) fn acquire(&self) -> Result<Permit<'_>, KeyStoreError> {
-        let free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
-        let (mut free, _) =
-            self.returned.wait_timeout_while(free, WAIT, |free| *free == 0).unwrap_or_else(PoisonError::into_inner);
+        let mut free = self.free.lock();
+        self.returned.wait_while_for(&mut free, |free| *free == 0, WAIT);
         *free = free.checked_sub(1).ok_or(KeyStoreError::Busy)?;
         Ok(Permit(self))
     }
@@ -35,7 +35,7 @@ impl Permits {
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        *self.0.free.lock().unwrap_or_else(PoisonError::into_inner) += 1;
+        *self.0.free.lock() += 1;
         self.0.returned.notify_one();
     }
 }

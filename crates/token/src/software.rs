@@ -8,7 +8,7 @@ use aws_lc_rs::signature::{
 use cresset_protocol::signing::{MlDsa65Signature, MlDsa87Signature};
 use zeroize::Zeroizing;
 
-use crate::error::KeyStoreError;
+use crate::error::{KeyStoreError, Result};
 use crate::keystore::KeyKind;
 
 /// Longest secret that can be wrapped, in bytes: key material, not data.
@@ -27,7 +27,7 @@ pub(crate) enum SoftwareKey {
 }
 
 /// Makes the stored form of a fresh key: PKCS#8 for P-384, the seed for ML-DSA, the key itself for AES.
-pub(crate) fn generate_secret(kind: KeyKind) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
+pub(crate) fn generate_secret(kind: KeyKind) -> Result<Zeroizing<Vec<u8>>> {
     if kind == KeyKind::P384 {
         let document = EcdsaKeyPair::generate_pkcs8(&ECDSA_P384_SHA384_FIXED_SIGNING, &SystemRandom::new())
             .map_err(|_| library_error("key generation"))?;
@@ -58,7 +58,7 @@ impl SoftwareKey {
     }
 
     /// A raw signature, not yet checked. `None` for a wrapping key.
-    pub(crate) fn sign(&self, message: &[u8]) -> Option<Result<Vec<u8>, KeyStoreError>> {
+    pub(crate) fn sign(&self, message: &[u8]) -> Option<Result<Vec<u8>>> {
         match self {
             Self::P384(pair) => {
                 let signature = pair.sign(&SystemRandom::new(), message);
@@ -71,7 +71,7 @@ impl SoftwareKey {
     }
 
     /// Wraps a secret. `None` unless this is a wrapping key.
-    pub(crate) fn wrap(&self, context: &[u8], secret: &[u8]) -> Option<Result<Vec<u8>, KeyStoreError>> {
+    pub(crate) fn wrap(&self, context: &[u8], secret: &[u8]) -> Option<Result<Vec<u8>>> {
         let Self::Wrapping(key) = self else { return None };
         Some(seal(key, context, secret))
     }
@@ -97,7 +97,7 @@ pub(crate) struct WrappedParts<'a> {
 
 impl<'a> WrappedParts<'a> {
     /// Takes a wrapped secret apart, checking length and version.
-    pub(crate) fn parse(wrapped: &'a [u8]) -> Result<Self, KeyStoreError> {
+    pub(crate) fn parse(wrapped: &'a [u8]) -> Result<Self> {
         let bad = KeyStoreError::BadLength { len: wrapped.len() };
         let Some((&WRAP_VERSION, rest)) = wrapped.split_first() else { return Err(bad) };
         let Some((nonce, ciphertext)) = rest.split_first_chunk() else { return Err(bad) };
@@ -114,7 +114,7 @@ impl<'a> WrappedParts<'a> {
 }
 
 /// Refuses empty secrets, which tokens treat differently, and lengths that are data rather than key material.
-pub(crate) fn check_wrap_lengths(context: &[u8], secret: &[u8]) -> Result<(), KeyStoreError> {
+pub(crate) fn check_wrap_lengths(context: &[u8], secret: &[u8]) -> Result<()> {
     match context.len().max(secret.len()) {
         len if len > SECRET_BYTES_MAX || secret.is_empty() => Err(KeyStoreError::BadLength { len: secret.len() }),
         _ => Ok(()),
@@ -122,13 +122,13 @@ pub(crate) fn check_wrap_lengths(context: &[u8], secret: &[u8]) -> Result<(), Ke
 }
 
 /// A fresh nonce. A wrapping key seals a handful of secrets a month, far from the bound on random nonces.
-pub(crate) fn random_nonce() -> Result<[u8; NONCE_LEN], KeyStoreError> {
+pub(crate) fn random_nonce() -> Result<[u8; NONCE_LEN]> {
     let mut nonce = [0; NONCE_LEN];
     fill(&mut nonce).map_err(|_| library_error("random bytes"))?;
     Ok(nonce)
 }
 
-fn seal(key: &LessSafeKey, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+fn seal(key: &LessSafeKey, context: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
     let nonce = random_nonce()?;
     // Room for the tag, so that the plaintext is never moved and left behind.
     let mut buffer = Zeroizing::new(Vec::with_capacity(secret.len() + AES_256_GCM.tag_len()));
@@ -138,7 +138,7 @@ fn seal(key: &LessSafeKey, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, Key
     Ok(WrappedParts { nonce, ciphertext: &buffer }.to_bytes())
 }
 
-fn sign_with_ml_dsa(pair: &PqdsaKeyPair, message: &[u8], len: usize) -> Result<Vec<u8>, KeyStoreError> {
+fn sign_with_ml_dsa(pair: &PqdsaKeyPair, message: &[u8], len: usize) -> Result<Vec<u8>> {
     let mut signature = vec![0; len];
     let written = pair.sign(message, &mut signature).map_err(|_| library_error("signing"))?;
     signature.truncate(written);

@@ -11,9 +11,8 @@ use qrcode::render::unicode::Dense1x2;
 use qrcode::{EcLevel, QrCode};
 use sha2::{Digest, Sha256};
 
-use super::plan::CeremonyPlan;
 use super::rounds::{CeremonyDraft, CompletedCeremony, Transcript};
-use super::step::{CeremonyAction, STEP_BYTES_MAX, SignedCeremonyStep, StepBody};
+use super::step::{CeremonyAction, CeremonyPlan, STEP_BYTES_MAX, SignedCeremonyStep, StepBody};
 use crate::clock;
 use crate::report::{InspectResult, short_hex};
 

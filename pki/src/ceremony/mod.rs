@@ -1,37 +1,37 @@
-//! The ceremony that founds a consortium, run by `cresset-pki ceremony` or by `init` and `continue`.
+//! The founding ceremony, and each key holder's actions in it: creating keys, drafting and signing.
 //!
 //! Key holders pass a directory around. Each adds a signed file that commits to all earlier rounds, so nobody needs
 //! another's token. `found` runs all steps on one machine that has every token.
 
 pub(crate) mod display;
 mod folder;
-mod parts;
-mod plan;
 mod rounds;
 mod step;
-mod turns;
 
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand};
+use cresset_crypto::random_bytes;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::extensions::CertificateRenewal;
+use cresset_protocol::membership::rules::check_body;
 use cresset_protocol::membership::spoken::spoken_groups;
+use cresset_protocol::membership::welcome::CertificateDer;
 use data_encoding::HEXLOWER;
 use serde_json::json;
 
-use self::folder::{CeremonyDirectory, CeremonyRound, PAGE_FILE, PLAN_BYTES_MAX, PLAN_FILE, TRANSCRIPT_FILE};
-use self::plan::{CeremonyPlan, CeremonyPlanFile};
-use self::rounds::{CompletedCeremony, TRANSCRIPT_BYTES_MAX, Transcript};
+use crate::authority::{AuthorityKey, ISSUING_KEY, ROOT_KEY, sign_issuing_certificate, sign_root_certificate};
 use crate::certificate::to_pem;
 use crate::error::{CeremonyError, PkiError, Result};
-use crate::keyholder::Keyholder;
-use crate::report::CommandReport;
-use crate::{clock, consent, files, membership};
+use crate::keyholder::{self, Keyholder};
+use crate::report::{self, CommandReport};
+use crate::{clock, files, membership};
+use folder::{CeremonyDirectory, CeremonyRound, PAGE_FILE, PLAN_BYTES_MAX, PLAN_FILE, TRANSCRIPT_FILE};
+use rounds::{CeremonyDraft, CeremonyKeys, CompletedCeremony, TRANSCRIPT_BYTES_MAX, Transcript};
+use step::{CeremonyAction, CeremonyPlan, CeremonyPlanFile, SignedCeremonyStep, StepBody, StepSigner};
 
-pub(crate) use self::folder::{ID_FILE, ISSUING_FILE, ROOT_FILE, ROSTER_FILE};
-pub(crate) use self::parts::FoundingParts;
-pub(crate) use self::plan::{ISSUING, NO_RENEWAL_WARNING, ROOT};
+pub(crate) use folder::{FoundingParts, ID_FILE, ISSUING_FILE, ROOT_FILE, ROSTER_FILE};
+pub(crate) use step::{ISSUING, NO_RENEWAL_WARNING, ROOT};
 
 const SIGN_QUESTION: &str = "Do all officers see these keys and this id, and do you sign?";
 
@@ -61,14 +61,14 @@ fn run_whole_ceremony(arguments: &FoundArguments) -> Result<CommandReport> {
 
     let folder = CeremonyDirectory::create_or_reopen(&arguments.out, plan)?;
     for officer in &officers {
-        turns::create_officer_keys(&folder, officer)?;
+        create_officer_keys(&folder, officer)?;
     }
-    turns::create_issuing_key(&folder, &issuing)?;
+    create_issuing_key(&folder, &issuing)?;
 
-    turns::create_root_and_draft(&folder, &root)?;
+    create_root_and_draft(&folder, &root)?;
     let draft = folder.load_draft()?;
     for officer in &officers {
-        turns::sign_draft_and_save_id(&folder, &draft, officer)?;
+        sign_draft_and_save_id(&folder, &draft, officer)?;
     }
     finish_ceremony(&folder)
 }
@@ -101,8 +101,8 @@ fn resolve_plan(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<Ce
 fn create_keys(arguments: &KeysArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
     let path = match (&arguments.officer, &arguments.issuing) {
-        (Some(officer), _) => turns::create_officer_keys(&folder, &Keyholder::open(officer)?)?,
-        (None, Some(issuing)) => turns::create_issuing_key(&folder, &Keyholder::open(issuing)?)?,
+        (Some(officer), _) => create_officer_keys(&folder, &Keyholder::open(officer)?)?,
+        (None, Some(issuing)) => create_issuing_key(&folder, &Keyholder::open(issuing)?)?,
         (None, None) => return Err(PkiError::Needs("--officer or --issuing")),
     };
     Ok(report_status(&folder, &format!("Keys created. Give {} to the others.", path.display())))
@@ -110,7 +110,7 @@ fn create_keys(arguments: &KeysArguments) -> Result<CommandReport> {
 
 fn create_draft(arguments: &DraftArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
-    let path = turns::create_root_and_draft(&folder, &Keyholder::open(&arguments.root)?)?;
+    let path = create_root_and_draft(&folder, &Keyholder::open(&arguments.root)?)?;
     display::print_draft(&folder.load_draft()?);
     let line = format!(
         "Version 0 is written. Give {} to the officers, and compare root and id with what they see; then lock the token away.",
@@ -124,10 +124,10 @@ fn confirm_and_sign_draft(arguments: &SignArguments) -> Result<CommandReport> {
     let folder = CeremonyDirectory::open(&arguments.folder)?;
     let draft = folder.load_draft()?;
     let holder = Keyholder::open(&arguments.officer)?;
-    crate::officer::check_is_among_officers(&holder, &draft.body.officers)?;
+    keyholder::check_is_among_officers(&holder, &draft.body.officers)?;
     display::print_draft(&draft);
-    consent::require_confirmation(SIGN_QUESTION, arguments.yes)?;
-    let path = turns::sign_draft_and_save_id(&folder, &draft, &holder)?;
+    report::require_confirmation(SIGN_QUESTION, arguments.yes)?;
+    let path = sign_draft_and_save_id(&folder, &draft, &holder)?;
     Ok(report_status(&folder, &format!("Signed. Give {} to the others.", path.display())))
 }
 
@@ -376,7 +376,7 @@ pub(crate) fn run_due_steps(path: &Path, role: &str, holder: &Keyholder) -> Resu
 }
 
 fn run_issuing_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
-    turns::create_issuing_key(folder, holder)?;
+    create_issuing_key(folder, holder)?;
     if has_reached_round(folder, CeremonyRound::Signature) {
         display::print_draft(&folder.load_draft()?);
         eprintln!("This certifies your key. The officers must see the same.");
@@ -385,7 +385,7 @@ fn run_issuing_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<(
 }
 
 fn run_root_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
-    turns::create_root_and_draft(folder, holder)?;
+    create_root_and_draft(folder, holder)?;
 
     let draft = folder.load_draft()?;
     display::print_draft(&draft);
@@ -394,16 +394,16 @@ fn run_root_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> 
 }
 
 fn run_officer_steps(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<()> {
-    turns::create_officer_keys(folder, holder)?;
+    create_officer_keys(folder, holder)?;
     if !has_reached_round(folder, CeremonyRound::Signature) {
         return Ok(());
     }
 
     let draft = folder.load_draft()?;
-    crate::officer::check_is_among_officers(holder, &draft.body.officers)?;
+    keyholder::check_is_among_officers(holder, &draft.body.officers)?;
     display::print_draft(&draft);
-    if consent::ask_yes_no(SIGN_QUESTION) {
-        turns::sign_draft_and_save_id(folder, &draft, holder)?;
+    if report::ask_yes_no(SIGN_QUESTION) {
+        sign_draft_and_save_id(folder, &draft, holder)?;
     }
     Ok(())
 }
@@ -422,7 +422,7 @@ pub(crate) fn finish_if_complete(path: &Path, consortium: &ConsortiumId) -> Resu
     else {
         return Ok(false);
     };
-    crate::membership::check_consortium(consortium, &folder.load_draft()?.consortium())?;
+    membership::check_consortium(consortium, &folder.load_draft()?.consortium())?;
     finish_ceremony(&folder).map(|_| true)
 }
 
@@ -431,4 +431,140 @@ fn open_directory_if_plan_exists(path: &Path) -> Result<Option<CeremonyDirectory
         return Ok(None);
     }
     CeremonyDirectory::open(path).map(Some)
+}
+
+fn create_officer_keys(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
+    folder.plan.check_wire_version()?;
+    let role = holder.role()?;
+    if !folder.plan.officers.iter().any(|officer| officer == role) {
+        return Err(CeremonyError::OtherOfficers.into());
+    }
+    let make = || {
+        let act = CeremonyAction::OfficerKeys(keyholder::ensure_officer_keys(holder)?);
+        sign_as_officer(holder, &StepBody::new(folder.plan.initial_digest(), role, act))
+    };
+    folder.create_or_verify_own_step(role, CeremonyRound::Keys, || load_officer_signer(holder), make)
+}
+
+fn create_issuing_key(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
+    let make = || {
+        let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ISSUING_KEY)?;
+        let act = CeremonyAction::IssuingKey(key.public_key().clone());
+        sign_as_authority(holder, ISSUING_KEY, &StepBody::new(folder.plan.initial_digest(), ISSUING, act))
+    };
+    folder.create_or_verify_own_step(ISSUING, CeremonyRound::Keys, || load_authority_signer(holder, ISSUING_KEY), make)
+}
+
+/// Creates the root key, certifies the issuing CA and writes roster version 0. The root token is then locked away.
+fn create_root_and_draft(folder: &CeremonyDirectory, holder: &Keyholder) -> Result<PathBuf> {
+    let founding_keys = folder.load_keys()?;
+    let make_step = || create_draft_step(&founding_keys, holder);
+    folder.create_or_verify_own_step(ROOT, CeremonyRound::Draft, || load_authority_signer(holder, ROOT_KEY), make_step)
+}
+
+/// Creates the root key, both CA certificates and roster version 0, and signs them as the root's step.
+fn create_draft_step(founding_keys: &CeremonyKeys, holder: &Keyholder) -> Result<SignedCeremonyStep> {
+    founding_keys.plan.check_wire_version()?;
+
+    let now = clock::now();
+    let key = AuthorityKey::open_or_create(holder.get_or_open_key_store()?, ROOT_KEY)?;
+    let ml_dsa = keyholder::open_or_create_root_ml_dsa_key(holder.get_or_open_key_store()?)?;
+    let root = sign_root_certificate(&key, ml_dsa.as_ref(), &founding_keys.plan.name, now)?;
+    let issuing = sign_issuing_certificate(&key, &founding_keys.issuing, &founding_keys.plan.name, now)?;
+
+    let roster = founding_keys.build_roster_body(&root, random_bytes()?, now);
+    check_body(&roster)?;
+    let body = founding_keys.encode_roster_body(&roster)?;
+    let act = CeremonyAction::Draft { root: CertificateDer(root), issuing: CertificateDer(issuing), body };
+
+    // Verify the step as the officers will, so that an invalid one is never written.
+    let step = sign_as_authority(holder, ROOT_KEY, &StepBody::new(founding_keys.head, ROOT, act))?;
+    CeremonyDraft::verify_draft_round(founding_keys, &step)?;
+    Ok(step)
+}
+
+/// Signs roster version 0, which the officer has confirmed. Saves the consortium id locally, since the shared directory is
+/// untrusted.
+fn sign_draft_and_save_id(folder: &CeremonyDirectory, draft: &CeremonyDraft, holder: &Keyholder) -> Result<PathBuf> {
+    let role = holder.role()?;
+    let make = || {
+        let signature =
+            keyholder::record_and_sign_roster(holder, &draft.consortium(), draft.body.version, draft.digest())?;
+        sign_as_officer(holder, &StepBody::new(draft.head, role, CeremonyAction::RosterSignature(signature.signatures)))
+    };
+    let path =
+        folder.create_or_verify_own_step(role, CeremonyRound::Signature, || load_officer_signer(holder), make)?;
+    files::write(&holder.directory.join(ID_FILE), format!("{}\n", draft.consortium()).as_bytes())?;
+    Ok(path)
+}
+
+fn load_officer_signer(holder: &Keyholder) -> Result<StepSigner> {
+    Ok(StepSigner::Officer(keyholder::load_officer_public_keys(holder)?))
+}
+
+fn load_authority_signer(holder: &Keyholder, name: &str) -> Result<StepSigner> {
+    Ok(StepSigner::Authority(AuthorityKey::open(holder.get_or_open_key_store()?, name)?.public_key().clone()))
+}
+
+fn sign_as_officer(holder: &Keyholder, step: &StepBody) -> Result<SignedCeremonyStep> {
+    Ok(step.attach_officer_signatures(keyholder::sign_as_officer(holder, &step.signing_bytes())?))
+}
+
+fn sign_as_authority(holder: &Keyholder, key: &str, step: &StepBody) -> Result<SignedCeremonyStep> {
+    Ok(step.attach_authority_signature(holder.sign_p384(key, &step.signing_bytes())?))
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_crypto::EncryptionKeyPair;
+    use cresset_protocol::membership::roster::RosterBody;
+    use cresset_protocol::signing::P384PublicKey;
+
+    use super::*;
+
+    /// The root's holder writes the draft alone, so the officers must reject any deviation from the plan and keys.
+    #[test]
+    fn a_dishonest_root_is_noticed() {
+        let directory = tempfile::tempdir().unwrap();
+        let holder = |name: &str, role: &str| {
+            let path = directory.path().join(name).join("holder.toml");
+            std::fs::create_dir(path.parent().unwrap()).unwrap();
+            std::fs::write(&path, format!("{role}[keystore]\nkind = \"file\"\ndirectory = \"keys\"\n")).unwrap();
+            Keyholder::open(&path).unwrap()
+        };
+        let plan = CeremonyPlan::parse("name = \"Test\"\nofficers = [\"officer-1\"]").unwrap();
+        let folder = CeremonyDirectory::create_or_reopen(&directory.path().join("folder"), plan).unwrap();
+        create_officer_keys(&folder, &holder("officer-1", "role = \"officer-1\"\n")).unwrap();
+        create_issuing_key(&folder, &holder("issuing", "")).unwrap();
+        let seated = folder.load_keys().unwrap();
+        let root = holder("root", "");
+        let now = clock::now();
+        let key = AuthorityKey::open_or_create(root.get_or_open_key_store().unwrap(), ROOT_KEY).unwrap();
+        let certificate = sign_root_certificate(&key, None, "Test", now).unwrap();
+
+        let draft = |certified: &P384PublicKey, change: &dyn Fn(&mut RosterBody)| {
+            let issuing = CertificateDer(sign_issuing_certificate(&key, certified, "Test", now).unwrap());
+            let mut body = seated.build_roster_body(&certificate, [1; 32], now);
+            change(&mut body);
+            let act = CeremonyAction::Draft {
+                root: CertificateDer(certificate.clone()),
+                issuing,
+                body: seated.encode_roster_body(&body).unwrap(),
+            };
+            let step = sign_as_authority(&root, ROOT_KEY, &StepBody::new(seated.head, ROOT, act)).unwrap();
+            CeremonyDraft::verify_draft_round(&seated, &step).err()
+        };
+        assert!(draft(&seated.issuing, &|_| {}).is_none());
+        assert!(matches!(draft(key.public_key(), &|_| {}), Some(CeremonyError::OtherIssuingKey)));
+        let other = EncryptionKeyPair::generate().unwrap().public().clone();
+        let changes: [&dyn Fn(&mut RosterBody); 4] = [
+            &|body| body.name = "Other".to_owned(),
+            &|body| body.expires.0 += 1,
+            &|body| body.root_certificate = [2; 32],
+            &|body| body.officers[0].encryption = other.clone(),
+        ];
+        for change in changes {
+            assert!(matches!(draft(&seated.issuing, change), Some(CeremonyError::NotAsPlanned)));
+        }
+    }
 }

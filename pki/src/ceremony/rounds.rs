@@ -17,8 +17,10 @@ use cresset_protocol::suite::Suite;
 use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 
-use super::plan::{CeremonyPlan, ISSUING, ROOT};
-use super::step::{CeremonyAction, SignedCeremonyStep, StepBody, StepSigner, TranscriptDigest, digest_after_round};
+use super::step::{
+    CeremonyAction, CeremonyPlan, ISSUING, ROOT, SignedCeremonyStep, StepBody, StepSigner, TranscriptDigest,
+    digest_after_round,
+};
 use crate::certificate::{parse, public_key, verify_issuer_and_validity};
 use crate::clock;
 use crate::error::CeremonyError;

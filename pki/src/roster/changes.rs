@@ -18,7 +18,7 @@ use cresset_protocol::signing::P384PublicKey;
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
-use super::partners::format_end_time;
+use super::extensions::format_end_time;
 use super::{extensions, recovery};
 use crate::clock;
 use crate::report::short_hex;

@@ -15,12 +15,12 @@ use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::clock;
 use crate::error::{PkiError, Result};
 use crate::keyholder::{self, Keyholder};
 use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
 use crate::request::split_name_value_option;
-use crate::{clock, officer};
 
 /// Decrypted group documents.
 type GroupDocuments = BTreeMap<GroupId, GroupDocument>;
@@ -207,15 +207,14 @@ fn create_edit_and_dissolve_groups(
 
 /// Drops each hub that has left or was removed from every group.
 fn remove_former_hubs(body: &RosterBody, documents: &mut GroupDocuments) {
-    let member_hubs: BTreeSet<HubId> =
-        body.hubs.iter().filter(|hub| hub.status.in_standing()).map(|hub| hub.id).collect();
+    let member_hubs: BTreeSet<HubId> = body.member_hubs().map(|hub| hub.id).collect();
     for document in documents.values_mut() {
         document.members.retain(|id| member_hubs.contains(id));
     }
 }
 
 fn decrypt_groups(roster: &VerifiedRoster, holder: &Keyholder) -> Result<GroupDocuments> {
-    officer::check_is_officer(holder, roster)?;
+    keyholder::check_is_officer(holder, roster)?;
     let pair = keyholder::load_encryption_key(holder)?;
     let role = holder.role()?.to_owned();
     let recipient = StanzaRecipient::Officer(role.clone());
@@ -265,7 +264,7 @@ fn create_group_or_replace_members(
 ) -> Result<()> {
     let (name, hubs) = split_name_value_option(text, "group (NAME=HUB,HUB)")?;
     let members =
-        hubs.split(',').map(|hub| super::hubs::find_member_id(body, hub)).collect::<Result<BTreeSet<_>, _>>()?;
+        hubs.split(',').map(|hub| membership::find_member_id(body, hub)).collect::<Result<BTreeSet<_>, _>>()?;
     if let Ok(document) = find_group(documents, name) {
         document.members = members;
         return Ok(());
@@ -315,11 +314,11 @@ enum GroupChangeContent {
 struct GroupDescription {
     pub(super) name: String,
     /// By country and domain, in ascending hub id.
-    pub(super) members: Vec<String>,
+    members: Vec<String>,
     pub(super) history_from: String,
     /// Where members must keep their post-quantum keys, for example "on tokens only".
     #[serde(rename = "post_quantum_keys")]
-    pub(super) custody: &'static str,
+    custody: &'static str,
 }
 
 /// Decrypts the sharing groups that a proposed member list, `body`, changes from `prev`, so that an officer can
@@ -433,7 +432,7 @@ impl GroupChangeReview {
 
 impl GroupDescription {
     fn from_document(body: &RosterBody, document: &GroupDocument) -> Self {
-        let name = |id: &HubId| match body.hubs.iter().find(|hub| hub.id == *id) {
+        let name = |id: &HubId| match body.hub(id) {
             Some(hub) => format!("{} {}", hub.country, hub.domain),
             None => format!("unknown hub {id}"),
         };

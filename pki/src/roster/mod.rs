@@ -1,16 +1,11 @@
 //! Roster versions: make, sign, assemble, show, compare, verify.
 
-mod assemble;
 mod changes;
-mod endorse;
 pub(crate) mod extensions;
 mod groups;
-mod hubs;
-pub(crate) mod inspect;
 mod next;
-mod partners;
 pub(crate) mod recovery;
-mod show;
+pub(crate) mod show;
 mod sign;
 
 use std::path::Path;
@@ -32,7 +27,7 @@ pub(crate) enum RosterCommand {
     /// Show what a proposal changes, and sign it.
     Sign(sign::SignArguments),
     /// Add a proposal and its signatures to the roster file.
-    Assemble(assemble::AssembleArguments),
+    Assemble(sign::AssembleArguments),
     /// Show the members, suspensions and expiry of the newest version.
     Show(show::MembersArguments),
     /// Verify every version of a roster file.
@@ -44,7 +39,7 @@ pub(crate) enum RosterCommand {
     /// Show the sharing groups; needs an officer's key.
     Groups(groups::GroupsArguments),
     /// Sign a proposal with the root key, when too few officers are left.
-    Endorse(endorse::EndorseArguments),
+    Endorse(sign::EndorseArguments),
 }
 
 /// `exchange` is the exchange folder of the working directory, if there is one.
@@ -58,12 +53,12 @@ pub(crate) fn run_roster_command(command: &RosterCommand, exchange: Option<&Path
             Ok(report)
         }
         RosterCommand::Sign(arguments) => sign::review_and_sign_proposal(arguments),
-        RosterCommand::Assemble(arguments) => assemble::assemble_signed_roster(arguments),
+        RosterCommand::Assemble(arguments) => sign::assemble_signed_roster(arguments),
         RosterCommand::Show(arguments) => show::show_current_roster(arguments, exchange),
         RosterCommand::Verify(arguments) => show::verify_and_report_chain(arguments),
         RosterCommand::Diff(arguments) => show::diff(arguments),
         RosterCommand::History(arguments) => show::show_history(arguments),
         RosterCommand::Groups(arguments) => groups::show_groups(arguments),
-        RosterCommand::Endorse(arguments) => endorse::review_and_endorse_roster(arguments),
+        RosterCommand::Endorse(arguments) => sign::review_and_endorse_roster(arguments),
     }
 }

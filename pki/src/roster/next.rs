@@ -12,33 +12,29 @@ use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::manifest::EndReason;
 use cresset_protocol::log::proof_file::ProofFile;
 use cresset_protocol::membership::approval::Approval;
-use cresset_protocol::membership::departure::Departure;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::extensions::CertificateRenewal;
 use cresset_protocol::membership::officer_offer::OfficerOffer;
 use cresset_protocol::membership::packet::PartKind;
-use cresset_protocol::membership::proven_leaf::{PROVEN_LEAF_BYTES_MAX, ProvenLeafError};
+use cresset_protocol::membership::proven_leaf::{Departure, PROVEN_LEAF_BYTES_MAX, ProvenLeafError};
 use cresset_protocol::membership::recovery::RecoveryRequest;
-use cresset_protocol::membership::renewal::{RenewalError, RenewalRequest};
+use cresset_protocol::membership::renewal::{RenewalError, RenewalRequest, SuccessionRequest};
 use cresset_protocol::membership::roster::{
     Endpoint, HubEntry, HubStatus, Officer, RosterBody, VersionRange, WIRE_VERSION,
 };
-use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::json;
 
-use super::extensions::{ExtensionChanges, encode_next_roster, find_new_hubs};
+use super::extensions::{ExtensionChanges, PartnerChanges, encode_next_roster, find_new_hubs};
 use super::groups::{self, GroupChanges};
-use super::hubs::find_member_id;
-use super::inspect::describe_destruction;
-use super::partners::PartnerChanges;
+use super::show::describe_destruction;
 use super::{changes, recovery};
 use crate::error::{PkiError, Result};
 use crate::keyholder::Keyholder;
-use crate::membership::{self, ChainArguments};
+use crate::membership::{self, ChainArguments, find_member_id};
 use crate::report::CommandReport;
 use crate::request::{Applicant, split_name_value_option};
-use crate::{clock, files, packet, policy, root};
+use crate::{clock, files, policy, root};
 
 /// Drafts the next roster version with unchanged content, valid from now for `days`.
 pub(crate) fn draft_next_version(chain: &RosterChain, days: u64) -> RosterBody {
@@ -221,7 +217,7 @@ fn read_decisions(paths: &[PathBuf]) -> Result<(Vec<Approval>, Vec<Approval>)> {
     let mut from_files = Vec::new();
     let mut packet_parts = BTreeSet::new();
     for path in paths {
-        match packet::read(path)? {
+        match files::read_packet(path)? {
             Some(packet) => packet_parts.extend(packet.of_kind(PartKind::DECISION).map(<[u8]>::to_vec)),
             None => {
                 let bytes = files::read_expected_kind(path, STATEMENT_BYTES_MAX, &[FileKind::Approval])?;
@@ -435,7 +431,7 @@ fn apply_officer_changes(body: &mut RosterBody, consortium: &ConsortiumId, chang
 
     for path in &changes.add_officer {
         let offered = read_and_verify_offer(path, consortium)?;
-        if body.officers.iter().any(|officer| officer.role == offered.role) {
+        if body.officer(&offered.role).is_some() {
             return Err(PkiError::Seated(offered.role));
         }
         body.officers.push(offered);
@@ -463,10 +459,10 @@ pub(crate) struct NextArguments {
     pub(crate) request: Vec<PathBuf>,
     /// An officer's approval or packet.
     #[arg(long, value_name = "FILE", num_args = 1..)]
-    pub(crate) approval: Vec<PathBuf>,
+    approval: Vec<PathBuf>,
     /// Accept a hub's request to start a new log that continues its old one.
     #[arg(long, value_name = "FILE")]
-    pub(crate) generation: Vec<PathBuf>,
+    generation: Vec<PathBuf>,
     /// Accept a hub's request for new keys (from `cresset hub renew`).
     #[arg(long, value_name = "FILE")]
     pub(crate) renewal: Vec<PathBuf>,
@@ -475,22 +471,22 @@ pub(crate) struct NextArguments {
     pub(crate) recovery: Vec<PathBuf>,
     /// Time until new log keys take over (`72h`, `90m`). Every hub must have this version by then.
     #[arg(long, value_name = "DURATION", default_value = "168h")]
-    pub(crate) changeover: jiff::SignedDuration,
+    changeover: jiff::SignedDuration,
     /// Remove a hub permanently.
     #[arg(long, value_name = "HUB")]
-    pub(crate) remove: Vec<String>,
+    remove: Vec<String>,
     /// Remove an associate (a member without a hub).
     #[arg(long, value_name = "NAME")]
     remove_associate: Vec<String>,
     /// Record that a hub has left (the file from `cresset hub leave`).
     #[arg(long, value_name = "FILE")]
-    pub(crate) left: Vec<PathBuf>,
+    left: Vec<PathBuf>,
     /// Suspend a hub until it is reinstated.
     #[arg(long, value_name = "HUB")]
-    pub(crate) suspend: Vec<String>,
+    suspend: Vec<String>,
     /// End a suspension.
     #[arg(long, value_name = "HUB")]
-    pub(crate) reinstate: Vec<String>,
+    reinstate: Vec<String>,
     /// Set a hub's roles: HUB=ROLE,ROLE
     #[arg(long, value_name = "HUB=ROLES")]
     pub(crate) roles: Vec<String>,
@@ -502,13 +498,13 @@ pub(crate) struct NextArguments {
     pub(crate) jurisdiction: Vec<String>,
     /// Note that a hub was vetted, and when it is to be vetted again: HUB=YYYY-MM-DD
     #[arg(long, value_name = "HUB=DATE")]
-    pub(crate) vetted: Vec<String>,
+    vetted: Vec<String>,
     /// Policy bundle to put in force at every hub: its file, or `none`.
     #[arg(long, value_name = "BUNDLE")]
     pub(crate) policy: Option<String>,
     /// Allow a country more than one active hub: "CC: reason".
     #[arg(long, value_name = "TEXT")]
-    pub(crate) exception: Vec<String>,
+    exception: Vec<String>,
     /// Raise the wire version that every hub must support. Other hubs are cut off; check `cresset status` first.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(i64::from(WIRE_VERSION)..=i64::from(WIRE_VERSION)))]
     pub(crate) wire_version: Option<u16>,
@@ -520,7 +516,7 @@ pub(crate) struct NextArguments {
     pub(crate) new_root: Option<PathBuf>,
     /// Extend the validity of the roster, with no other change.
     #[arg(long)]
-    pub(crate) renew: bool,
+    renew: bool,
     /// Days for which the version is valid.
     #[arg(long, default_value_t = LIFE_DAYS)]
     pub(crate) days: u64,

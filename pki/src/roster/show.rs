@@ -1,4 +1,5 @@
-//! Shows a chain: the current members, their suspensions, and what each version changed.
+//! Shows a chain (the current members, their suspensions, and what each version changed), and the files that lead to a
+//! change: officer offers, root endorsements, and hubs' consents and departures.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -6,24 +7,30 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cresset_cli::FileKind;
 use cresset_crypto::Verifier;
+use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::STATEMENT_BYTES_MAX;
+use cresset_protocol::log::proof_file::ProofFile;
+use cresset_protocol::log::public::{CloseShare, DestructionStatus, PublicShare, RosterShare};
 use cresset_protocol::membership::associate::Associate;
 use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::officer_offer::{OfferBody, OfficerOffer};
+use cresset_protocol::membership::proven_leaf::{PROVEN_LEAF_BYTES_MAX, ProvenLeaf};
 use cresset_protocol::membership::rescue::Consent;
-use cresset_protocol::membership::root_key::ROOT_SIGNER;
+use cresset_protocol::membership::root_key::{EndorsementFile, ROOT_SIGNER};
 use cresset_protocol::membership::roster::{HubEntry, HubStatus, SignedRoster};
 use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_protocol::membership::suspension::{SignedSuspension, SuspensionBody, Suspensions};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use serde_json::{Value, json};
 
-use super::changes::{list_changes, list_proposed_changes};
-use super::{extensions, partners};
+use super::changes::{describe_officer_keys, list_changes, list_proposed_changes};
+use super::extensions;
+use crate::certificate::parse;
 use crate::error::{PkiError, Result};
-use crate::report::CommandReport;
+use crate::report::{CommandReport, InspectResult};
 use crate::request::post_quantum_key_storage_label;
-use crate::{clock, files, membership, packet};
+use crate::{clock, files, membership};
 
 #[derive(Args)]
 pub(crate) struct VerifyArguments {
@@ -127,7 +134,7 @@ pub(crate) fn current_roster_to_json(chain: &RosterChain, suspended: &SuspendedH
 
         // How hubs renew their certificates, and the agreements with other consortia.
         "renewal": roster.extensions().renewal.as_ref().map(ToString::to_string),
-        "partners": partners::to_json(roster),
+        "partners": extensions::partners_to_json(roster),
         "warnings": warnings,
     })
 }
@@ -136,7 +143,7 @@ fn hub_to_json(hub: &HubEntry, roster: &VerifiedRoster, suspended: &SuspendedHub
     json!({
         "id": hub.id.to_string(), "country": hub.country.to_string(), "domain": hub.domain,
         "status": suspended.effective_status(hub).word(), "log": hub.current_log().map(|log| log.id.to_string()),
-        "pq": crate::request::post_quantum_key_storage_label(hub.pq), "roles": hub.roles,
+        "pq": post_quantum_key_storage_label(hub.pq), "roles": hub.roles,
         "history_from": roster.extensions().history_from(&hub.id).map(|from| from.0),
         "suspended_until": suspended.find_suspension(hub).map(|body| body.until.0), "vet_again": hub.vet_again.map(|due| due.0),
     })
@@ -180,7 +187,7 @@ pub(crate) fn describe_current_roster(chain: &RosterChain, suspended: &Suspended
 
     // Optional settings, and agreements with other consortia.
     lines.extend(extensions::describe_renewal_and_history_grants(&roster));
-    lines.extend(partners::describe_partners_with_warnings(&roster, now));
+    lines.extend(extensions::describe_partners_with_warnings(&roster, now));
 
     if chain.is_disputed() {
         lines.push("  warning: a conflicting roster has the same version; neither is in force".to_owned());
@@ -287,7 +294,7 @@ pub(crate) struct DiffArguments {
 pub(super) fn diff(arguments: &DiffArguments) -> Result<CommandReport> {
     let chain = load_chain(&arguments.chain)?;
     if let Some(path) = &arguments.body {
-        return diff_unsigned_proposal(&chain, &packet::read_proposed_roster_body(path)?);
+        return diff_unsigned_proposal(&chain, &files::read_proposed_roster_body(path)?);
     }
     let to = arguments.to.map_or_else(|| chain.current().version(), RosterVersion);
     let from = arguments.from.map_or(RosterVersion(to.0.saturating_sub(1)), RosterVersion);
@@ -380,4 +387,71 @@ fn list_consenting_hubs(chain: &RosterChain, roster: &VerifiedRoster) -> Option<
     let newest = chain.current();
     let domain = |consent: &Consent| newest.hub_by_log(&consent.log).map(|hub| hub.domain.clone());
     Some(rescue.consents.iter().filter_map(domain).collect())
+}
+
+pub(crate) fn inspect_offer(bytes: &[u8]) -> InspectResult {
+    let Ok(parsed) = OfficerOffer::from_bytes(bytes) else { return Ok(None) };
+    let Ok(body) = codec::decode::<OfferBody>(&parsed.body, STATEMENT_BYTES_MAX) else { return Ok(None) };
+    let OfferBody { consortium, officer, created } = parsed.check(&body.consortium, clock::now(), &Verifier)?;
+    let mut lines = vec![
+        format!("Offer of `{}` to become an officer, signed with both keys", officer.role),
+        format!("  consortium  {consortium}"),
+        format!("  made        {}", clock::format_time(created)),
+    ];
+    lines.extend(describe_officer_keys(&officer).iter().map(|key| format!("  {key}")));
+    Ok(Some(("officer-offer", lines)))
+}
+
+pub(crate) fn inspect_endorsement(bytes: &[u8]) -> InspectResult {
+    let Ok(parsed) = codec::decode::<EndorsementFile>(bytes, STATEMENT_BYTES_MAX) else { return Ok(None) };
+    // A CA's ceremony step has the same outer structure, but no certificate in this field.
+    if parse(&parsed.to_endorsement().root_certificate).is_err() {
+        return Ok(None);
+    }
+    let line = "The root key's agreement to a version without a quorum (checked by `roster assemble`)";
+    Ok(Some(("endorsement", vec![line.to_owned()])))
+}
+
+/// Describes, for `cresset-pki inspect`, a file that holds one entry (leaf) of a hub's log with the proof that it
+/// is in that log. Hubs use such files to make two kinds of formal statement to the consortium's officers. Returns
+/// the kind and the lines to print, or `None` for any other file. The proof is not verified here.
+pub(crate) fn inspect_consent_or_departure(bytes: &[u8]) -> InspectResult {
+    // Unwrap the file, its proof and the logged record. A failure only means that this is another kind of file.
+    let Ok(parsed) = codec::decode::<ProvenLeaf>(bytes, PROVEN_LEAF_BYTES_MAX) else { return Ok(None) };
+    let Ok(proof) = ProofFile::parse(&parsed.proof) else { return Ok(None) };
+    let Ok(share) = PublicShare::decode(&proof.leaf, &parsed.log, &parsed.opening.share) else { return Ok(None) };
+
+    let log_line = format!("  log         {}", parsed.log);
+    match share {
+        // The officers have lost their quorum, and the hub agrees to a new member list (roster) without it.
+        PublicShare::Roster(RosterShare { version, successor: Some(digest), .. }) => {
+            let lines = vec![
+                "A hub's agreement to a version without a quorum (signatures not checked: that needs the roster)"
+                    .into(),
+                log_line,
+                format!("  agrees to   {digest}"),
+                format!("  after       version {version}"),
+            ];
+            Ok(Some(("consent", lines)))
+        }
+
+        // The hub has closed its log to leave, and says whether it destroyed the data that it had received.
+        PublicShare::Close(CloseShare { destruction: Some(destruction), .. }) => {
+            let lines = vec![
+                "A hub's notice of departure (signatures not checked: that needs the roster)".into(),
+                log_line,
+                format!("  it says     {}", describe_destruction(destruction)),
+            ];
+            Ok(Some(("departure", lines)))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Describes what a departed hub declares it did with other hubs' data.
+pub(super) fn describe_destruction(destruction: DestructionStatus) -> &'static str {
+    match destruction {
+        DestructionStatus::Complete => "all data from other hubs is destroyed",
+        DestructionStatus::SomeKept => "data from other hubs is destroyed, except for some kept on legal grounds",
+    }
 }

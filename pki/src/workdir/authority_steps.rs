@@ -15,7 +15,7 @@ use crate::certificate::{not_after, parse, parse_requested_key, public_key};
 use crate::error::{PkiError, Result};
 use crate::issuing::IssuingAuthority;
 use crate::keyholder::Keyholder;
-use crate::{clock, consent, crl, issuing_renewal, root};
+use crate::{clock, crl, issuing, report, root};
 
 /// Checks that a new consortium has certified this holder's key. The officers compare only their own keys.
 pub(super) fn check_holder_key_certified(holder: &Keyholder, state: &ConsortiumState) -> Result<Option<String>> {
@@ -113,11 +113,10 @@ pub(super) fn renew_issuing_certificate(
 ) -> Result<()> {
     let certificates = &mut state.certificates;
     let (Some(request), Some(root)) = (&certificates.issuing_request, &certificates.root) else { return Ok(()) };
-    if !consent::ask_yes_no("Has the holder of the issuing CA asked you to certify its present key again?") {
+    if !report::ask_yes_no("Has the holder of the issuing CA asked you to certify its present key again?") {
         return Ok(());
     }
-    let renewed =
-        parse(&issuing_renewal::certify_issuing_ca_key(holder, &state.chain, root, &parse_requested_key(request)?)?)?;
+    let renewed = parse(&issuing::certify_issuing_ca_key(holder, &state.chain, root, &parse_requested_key(request)?)?)?;
     outcome.done.push(format!("Certified the issuing CA until {}.", clock::format_date(not_after(&renewed))));
     outcome.add_keyholder_as_recipient(ISSUING);
     certificates.issuing = Some(renewed);
@@ -175,7 +174,7 @@ pub(super) fn confirm_and_sign_handover(
 
     let is_confirmed = |new: &CaCertificates| {
         eprintln!("Offer of a new root, which anybody can write\n{}", root::describe_ca_keys(new).join("\n"));
-        consent::ask_yes_no(root::HANDOVER_QUESTION)
+        report::ask_yes_no(root::HANDOVER_QUESTION)
     };
     let Some(at) = state.new_root.offers.iter().position(is_confirmed) else { return Ok(()) };
     let new = state.new_root.offers.remove(at);

@@ -7,13 +7,13 @@ use x509_cert::der::Encode;
 
 use super::inbox::Inbox;
 use super::token_checks::compute_next_check;
-use super::{HOLDER_FILE, Workdir, online};
+use super::{HOLDER_FILE, Workdir, steps};
 use crate::ceremony::{ISSUING, ROOT};
 use crate::error::{PacketError, PkiError, Result};
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
 use crate::token_check::TokenCheck;
-use crate::{clock, files, root_ml_dsa};
+use crate::{clock, files, keyholder};
 
 /// Succeeds only if the signature verifies under the keys that the newest known roster has for the holder.
 pub(crate) fn sign_and_save_check(packets: &[PathBuf]) -> Result<CommandReport> {
@@ -23,7 +23,7 @@ pub(crate) fn sign_and_save_check(packets: &[PathBuf]) -> Result<CommandReport> 
         return Err(PkiError::Needs("the working directory of an officer or of the root"));
     }
 
-    let input = online::fetch_and_verify(&workdir, Inbox::read(&workdir, packets)?, None)?;
+    let input = steps::fetch_and_verify(&workdir, Inbox::read(&workdir, packets)?, None)?;
     input.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     let mut state = input.state.ok_or(PacketError::NoRoster)?;
     let roster = state.roster();
@@ -43,7 +43,7 @@ pub(crate) fn sign_and_save_check(packets: &[PathBuf]) -> Result<CommandReport> 
         && let Some(certificate) = &state.certificates.root
     {
         let certificate = certificate.to_der()?;
-        root_ml_dsa::sign_if_hybrid(&holder, &certificate, &check.signing_bytes(&roster.consortium()))?;
+        keyholder::sign_if_root_is_hybrid(&holder, &certificate, &check.signing_bytes(&roster.consortium()))?;
     }
 
     let due = compute_next_check(check.time);

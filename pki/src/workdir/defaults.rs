@@ -6,10 +6,10 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use cresset_protocol::membership::RosterChain;
 
-use super::{HOLDER_FILE, Workdir, online};
+use super::{HOLDER_FILE, Workdir, steps};
 use crate::ceremony::{ID_FILE, ISSUING, ROOT, ROSTER_FILE};
 use crate::error::{PkiError, Result};
-use crate::officer::SigningJournal;
+use crate::keyholder::SigningJournal;
 
 /// Commands that get no defaults: their options select the key holder, or they must work even if the saved roster is damaged.
 const WITHOUT_DEFAULTS: [&str; 5] = ["init", "continue", "inspect", "ceremony found", "ceremony keys"];
@@ -41,7 +41,7 @@ impl Workdir {
         let Some(id) = super::load_consortium_id()? else { return Ok(()) };
 
         if is_draft {
-            online::fetch_and_save_roster(self)?;
+            steps::fetch_and_save_roster(self)?;
         }
         let chain = self.load_stored_chain(&id)?.ok_or(PkiError::NoSavedRoster)?;
         super::save_chain(&chain)?;

@@ -12,8 +12,8 @@ use super::Workdir;
 use crate::ceremony::FoundingParts;
 use crate::certificate::parse_requested_key;
 use crate::error::{PacketError, PkiError, Result};
+use crate::files;
 use crate::root::{parse_handover, parse_offer};
-use crate::{files, packet};
 
 /// In the exchange folder, files of these kinds count only under their usual names, and are read by those names.
 const READ_BY_NAME: [PartKind; 3] = [PartKind::PLAN, PartKind::FOUNDING_STEP, PartKind::ROSTERS];
@@ -79,7 +79,7 @@ impl Inbox {
 
 impl Source {
     fn parse(path: &Path, bytes: Vec<u8>, origin: Origin) -> Result<Self> {
-        let packet = packet::parse(&bytes)?;
+        let packet = files::parse_packet(&bytes)?;
         let is_single_file = packet.is_none();
         let packet = match packet {
             Some(packet) => packet,

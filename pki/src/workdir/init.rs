@@ -10,18 +10,16 @@ use cresset_token::{KeyStoreError, Pin, check_init_token};
 use toml::{Table, Value};
 
 use super::inbox::Inbox;
-use super::merge::MergedInput;
 use super::pending::PendingOffer;
-use super::state::ConsortiumState;
+use super::state::{ConsortiumState, MergedInput};
 use super::tasks::StepOutcome;
 use super::{HOLDER_FILE, SETTINGS_FILE, Workdir, authority_steps, steps};
 use crate::ceremony::{FoundingParts, ISSUING, ROOT};
 use crate::error::{PkiError, Result};
-use crate::keyholder::Keyholder;
-use crate::officer::{self, SigningJournal};
-use crate::report::CommandReport;
+use crate::keyholder::{self, Keyholder, SigningJournal};
+use crate::report::{self, CommandReport};
 use crate::token::{self, NewToken};
-use crate::{consent, files, offer, roster};
+use crate::{files, offer, roster};
 
 /// Wrapped ML-DSA keys, for a token that has no ML-DSA.
 const SOFTWARE_KEYS: &str = "software-keys";
@@ -123,7 +121,7 @@ fn configure_certificate_renewal_method(arguments: &InitArguments, founding: &mu
         return Ok(());
     }
 
-    let answer = consent::read_answer("Where will hubs renew their certificates? [HOST:PORT, or manual]");
+    let answer = report::read_answer("Where will hubs renew their certificates? [HOST:PORT, or manual]");
     let Ok(renewal) = answer.parse::<CertificateRenewal>() else {
         return Err(PkiError::bad_value("desk (HOST:PORT or `manual`)", &answer));
     };
@@ -168,7 +166,7 @@ fn create_and_offer_officer_keys(
     if !SigningJournal::open(&holder.directory)?.is_empty() {
         return Ok(());
     }
-    let officer = officer::ensure_keys(holder)?;
+    let officer = keyholder::ensure_officer_keys(holder)?;
     let current = state.roster();
     if current.body().officers.iter().any(|listed| listed.keys == officer.keys) {
         return Ok(());

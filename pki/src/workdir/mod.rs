@@ -14,16 +14,12 @@
 mod authority_steps;
 mod certificates;
 pub(crate) mod check_token;
-pub(crate) mod defaults;
+mod defaults;
 mod expiry;
 mod inbox;
 pub(crate) mod init;
-mod merge;
 mod officer_steps;
-pub(crate) mod online;
 mod pending;
-mod proposal;
-mod root_parts;
 mod state;
 pub(crate) mod status;
 pub(crate) mod steps;

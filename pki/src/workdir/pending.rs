@@ -30,7 +30,7 @@ use crate::error::{PacketError, PkiError, Result};
 use crate::report::short_hex;
 use crate::request::{self, Applicant};
 use crate::roster::recovery;
-use crate::{clock, files, packet};
+use crate::{clock, files};
 
 /// Maximum number of competing proposals to consider. Normally there is one.
 const PROPOSALS_MAX: usize = 8;
@@ -46,7 +46,7 @@ pub(super) struct PendingParts {
     /// Proposals for the next roster version, the one with most signatures first.
     pub(super) proposals: Vec<PendingRosterProposal>,
     /// Enrolment requests of hubs that are now active in the roster.
-    pub(super) admitted: Vec<AdmittedHubRequest>,
+    admitted: Vec<AdmittedHubRequest>,
     /// Renewal requests of members, newest first.
     pub(super) renewals: Vec<PendingRenewal>,
     pub(super) recoveries: Vec<PendingRecovery>,
@@ -390,9 +390,9 @@ pub(super) struct PendingRosterProposal {
     pub(super) signatures: BTreeMap<String, RosterSignature>,
 }
 
-pub(super) struct AdmittedHubRequest {
-    pub(super) bytes: Vec<u8>,
-    pub(super) body: EnrolmentBody,
+struct AdmittedHubRequest {
+    bytes: Vec<u8>,
+    body: EnrolmentBody,
 }
 
 pub(super) struct PendingRenewal {
@@ -452,7 +452,7 @@ impl PendingRosterProposal {
     /// Adds the signature if it is an officer's over this body, and returns whether it is.
     pub(super) fn add_signature_if_valid(&mut self, signature: &RosterSignature, roster: &VerifiedRoster) -> bool {
         let message = roster_signing_bytes(&roster.consortium(), self.body.version, &self.digest);
-        let is_valid = packet::is_signed_by_officer(&message, signature, roster);
+        let is_valid = files::is_signed_by_officer(&message, signature, roster);
         if is_valid {
             self.signatures.insert(signature.role.clone(), signature.clone());
         }

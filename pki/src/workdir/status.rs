@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::inbox::Inbox;
 use super::tasks::TaskOverview;
-use super::{Workdir, expiry, online};
+use super::{Workdir, expiry, steps};
 use crate::clock;
 use crate::error::Result;
 use crate::report::CommandReport;
@@ -25,7 +25,7 @@ pub(crate) fn report_status_and_save_roster() -> Result<CommandReport> {
     // extra files nor a consortium id, hence the empty arguments.
     let workdir = Workdir::find_or_fail()?;
     let inbox = Inbox::read(&workdir, &[])?;
-    let input = online::fetch_and_verify(&workdir, inbox, None)?;
+    let input = steps::fetch_and_verify(&workdir, inbox, None)?;
     let now = clock::now();
     let overview = TaskOverview::from_input(&workdir, &input)?;
 

@@ -1,23 +1,25 @@
-//! `cresset-pki continue`: runs the key holder's pending steps, with the same checks as the individual commands.
+//! `cresset-pki continue`: fetches from the connected hubs, runs the key holder's pending steps with the same checks as
+//! the individual commands, and posts the results.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_crypto::Verifier;
 use cresset_protocol::membership::VerifiedRoster;
+use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
 use cresset_protocol::membership::roster::SignedRoster;
 
-use super::inbox::Inbox;
-use super::merge::MergedInput;
+use super::inbox::{Inbox, Origin, Source};
 use super::officer_steps::OfficerSteps;
-use super::state::ConsortiumState;
+use super::state::{ConsortiumState, MergedInput, load_saved_packet};
 use super::tasks::{ANY_HUB, StepOutcome, TaskOverview};
-use super::{HOLDER_FILE, Workdir, authority_steps, online};
+use super::{HOLDER_FILE, Workdir, authority_steps};
 use crate::ceremony::{self, FoundingParts, ISSUING, ROOT};
-use crate::error::{PkiError, Result};
+use crate::error::{PacketError, PkiError, Result};
+use crate::hubs::{self, ConnectArguments};
 use crate::keyholder::{self, Keyholder};
 use crate::report::CommandReport;
-use crate::review::EvidenceDocument;
+use crate::request::EvidenceDocument;
 use crate::{clock, files};
 
 #[derive(Args)]
@@ -46,7 +48,7 @@ pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<Command
 
     // Gather and verify the input: the named files, the exchange folder, and any connected hubs.
     let inbox = Inbox::read(&workdir, &arguments.files)?;
-    let input = online::fetch_and_verify(&workdir, inbox, arguments.consortium.as_deref())?;
+    let input = fetch_and_verify(&workdir, inbox, arguments.consortium.as_deref())?;
     let mut outcome = StepOutcome::default();
 
     // If the issuing CA is given a consortium id, first check that this consortium has certified its key.
@@ -78,7 +80,7 @@ pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<Command
 
     // List what is still open, and send the packet to any connected hubs.
     add_remaining_tasks(&workdir, &mut outcome)?;
-    online::post_packet(&workdir, &mut outcome)?;
+    post_packet(&workdir, &mut outcome)?;
     Ok(outcome.into_report(&workdir.packet_path()))
 }
 
@@ -211,4 +213,76 @@ fn add_new_roster_recipients(
     if issuing_needs_packet {
         outcome.add_keyholder_as_recipient(ISSUING);
     }
+}
+
+/// `cresset-pki connect`.
+pub(crate) fn run_connect_command(arguments: &ConnectArguments) -> Result<CommandReport> {
+    Workdir::find_or_fail()?;
+    hubs::configure_hub_connection(arguments, &super::load_consortium_id()?.ok_or(PacketError::NoConsortium)?)
+}
+
+/// Like [`MergedInput::verify_and_merge_inbox`], with what the hubs carry added to the inbox.
+pub(super) fn fetch_and_verify(workdir: &Workdir, mut inbox: Inbox, id_argument: Option<&str>) -> Result<MergedInput> {
+    let id = match super::load_consortium_id()? {
+        Some(id) if hubs::has_hub_accounts_file() => id,
+        _ => return MergedInput::verify_and_merge_inbox(workdir, inbox, id_argument),
+    };
+
+    let fetched = hubs::sync_with_saved_hubs(&id, workdir.load_stored_chain(&id)?.as_ref(), &Packet::default())?;
+    for (address, packet) in fetched.packets {
+        let path = address.into();
+        inbox.sources.push(Source { path, origin: Origin::Hub, packet, is_single_file: false, is_outdated: false });
+    }
+    inbox.warnings.extend_from_slice(&fetched.warnings);
+
+    let mut input = MergedInput::verify_and_merge_inbox(workdir, inbox, id_argument)?;
+    if let Some(state) = &mut input.state {
+        // These are also shown before signing: a hub that has failed may hold a rival proposal.
+        state.pending.warnings.extend(fetched.warnings);
+    }
+    Ok(input)
+}
+
+/// Saves the hubs' newest roster, so that `roster next` does not propose a version that is already taken.
+pub(super) fn fetch_and_save_roster(workdir: &Workdir) -> Result<()> {
+    if !hubs::has_hub_accounts_file() {
+        return Ok(());
+    }
+    let input = fetch_and_verify(workdir, Inbox::default(), None)?;
+    input.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    input.state.map_or(Ok(()), |state| super::save_chain(&state.chain))
+}
+
+/// Posts the holder's packet. If a hub takes it, other officers and hubs no longer need the file.
+fn post_packet(workdir: &Workdir, outcome: &mut StepOutcome) -> Result<()> {
+    if !hubs::has_hub_accounts_file() {
+        return Ok(());
+    }
+    let Some(state) = MergedInput::load(workdir)?.state else { return Ok(()) };
+    let roster = state.roster();
+
+    // Post only the renewals that ask officers for new keys. The others are for the issuing CA.
+    let is_for_hubs = |part: &&PacketPart| {
+        part.kind != PartKind::RENEWAL
+            || state.pending.renewals.iter().any(|renewal| renewal.new_keys.is_some() && renewal.bytes == part.bytes)
+    };
+    let packet: Packet = load_saved_packet(workdir).parts().filter(is_for_hubs).cloned().collect();
+
+    let mut posted = hubs::sync_with_saved_hubs(&roster.consortium(), Some(&state.chain), &packet)?;
+    posted.warnings.retain(|warning| !outcome.warnings.contains(warning));
+    outcome.warnings.append(&mut posted.warnings);
+    if !posted.accepted_by.is_empty() {
+        let addresses = posted.accepted_by.join(", ");
+        if outcome.remove_packet_recipient(ANY_HUB) {
+            outcome.done.push(format!("Version {} is in force at {addresses}, which passes it on.", roster.version()));
+        }
+
+        // Hubs do not carry a new officer's offer, only the proposal that an officer makes from it.
+        let is_carried = state.pending.offers.is_empty() || !state.pending.proposals.is_empty();
+        if is_carried && roster.body().officers.iter().any(|officer| outcome.remove_packet_recipient(&officer.role)) {
+            let file = files::quote_path(&workdir.packet_path());
+            outcome.done.push(format!("Posted to {addresses}. Only officers who use no hub need {file}."));
+        }
+    }
+    Ok(())
 }

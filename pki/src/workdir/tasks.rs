@@ -10,9 +10,8 @@ use cresset_protocol::membership::roster::HubEntry;
 use serde::Serialize;
 use serde_json::json;
 
-use super::merge::MergedInput;
 use super::pending::PendingJoinRequest;
-use super::state::ConsortiumState;
+use super::state::{ConsortiumState, MergedInput};
 use super::{Workdir, expiry};
 use crate::ceremony::{self, CeremonyProgress, ISSUING, NO_RENEWAL_WARNING, ROOT};
 use crate::error::Result;
@@ -358,12 +357,12 @@ pub(super) struct StepOutcome {
     pub(super) done: Vec<String>,
     pub(super) warnings: Vec<String>,
     /// Who needs the packet, in order.
-    pub(super) readers: Vec<PacketReader>,
+    readers: Vec<PacketReader>,
     /// What still waits.
     pub(super) overview: TaskOverview,
 }
 
-pub(super) struct PacketReader {
+struct PacketReader {
     name: String,
     command: String,
 }

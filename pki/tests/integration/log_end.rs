@@ -12,9 +12,9 @@ use cresset_protocol::log::manifest::{EndReason, LogManifest, PreviousGeneration
 use cresset_protocol::log::proof_file::ProofFile;
 use cresset_protocol::log::public::{CloseShare, DestructionStatus, PublicShare};
 use cresset_protocol::log::record::{Blinding, Opening};
-use cresset_protocol::membership::departure::Departure;
+use cresset_protocol::membership::proven_leaf::Departure;
+use cresset_protocol::membership::renewal::SuccessionRequest;
 use cresset_protocol::membership::roster::RosterBody;
-use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::signing::LogSignatures;
 use cresset_protocol::suite::Suite;
 use cresset_token::KeyStore;

@@ -35,7 +35,7 @@ use cresset_protocol::object::schema::MispSchema;
 use cresset_protocol::signing::{EncryptionPublicKey, LogKeys, MlDsa65PublicKey};
 use cresset_protocol::suite::Suite;
 use cresset_provenance::erasure::DataKeys;
-use cresset_provenance::export::{BackupSelection, BundleScope, LogSelection, OpeningSelection};
+use cresset_provenance::export::{BackupSelection, BundleScope};
 use cresset_provenance::log_writer::{Lane as WriterLane, LogKeyNames, LogWriterConfig, SigningPeriod};
 use cresset_provenance::store::StoreIdentity;
 use cresset_provenance::{AppendResponse, LogWriter, NewLeaf, Store, StoreOptions};
@@ -191,8 +191,6 @@ impl Hub {
         let scope = BundleScope {
             consortium: self.consortium,
             own: self.log,
-            logs: LogSelection::All,
-            openings: OpeningSelection::Private,
             backups: BackupSelection::LeftOut,
             rosters: consortium.rosters(),
             suspensions: Vec::new(),

@@ -16,9 +16,8 @@ use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
 use zeroize::Zeroizing;
 
-use super::cipher::SegmentCipher;
 use super::error::EncryptError;
-use super::keys::{AudienceKey, ObjectKey};
+use super::keys::{AudienceKey, ObjectKey, SegmentCipher};
 use crate::kem::encrypt_stanza;
 use crate::random::random_secret;
 

@@ -15,7 +15,6 @@ use crate::random::RandomnessError;
 
 /// An error from encrypting an envelope.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum EncryptError {
     /// No recipient, or too many.
     #[error("invalid number of envelope recipients: {0}")]
@@ -69,7 +68,6 @@ impl From<io::Error> for EncryptError {
 
 /// An error from decrypting an envelope.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum OpenError {
     /// The cipher suite is unknown, or the header's digest differs from the one in the log leaf.
     #[error("invalid envelope header")]

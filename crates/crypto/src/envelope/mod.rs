@@ -9,13 +9,11 @@
 //!
 //! Bodies and payloads are streamed, so only one segment of each is in memory.
 
-mod cipher;
 mod encrypt;
 mod error;
 mod keys;
 mod open;
 
-pub use self::cipher::reencrypt;
 pub use self::encrypt::{
     DirectRecipients, EnvelopeDraft, Payload, Recipient, RosterKeyContext, encrypt_direct, encrypt_for_audience,
     encrypt_grant,
@@ -25,7 +23,7 @@ pub use self::open::{
     ComplaintFinding, OpenedEnvelope, OpenedGrant, PayloadReader, StanzaChoice, direct_object_key, examine,
     open_direct, open_for_audience, open_grant,
 };
-pub use keys::{AudienceKey, KeyDerivationError, ObjectKey};
+pub use keys::{AudienceKey, KeyDerivationError, ObjectKey, reencrypt};
 
 #[cfg(test)]
 mod tests;

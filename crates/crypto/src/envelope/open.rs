@@ -18,10 +18,9 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use zeroize::Zeroizing;
 
-use super::cipher::SegmentCipher;
 use super::encrypt::grant_share_matches_header;
 use super::error::OpenError;
-use super::keys::{AudienceKey, ObjectKey};
+use super::keys::{AudienceKey, ObjectKey, SegmentCipher};
 use crate::kem::{EncryptionKeyPair, open_stanza};
 
 /// The content of an envelope, whose record has been checked against the leaf's commitment.
@@ -287,8 +286,8 @@ fn decrypt_own_stanza(
     Ok(key)
 }
 
-impl<R> std::fmt::Debug for OpenedEnvelope<R> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl<R> fmt::Debug for OpenedEnvelope<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("OpenedEnvelope").field("payload", &self.payload).finish_non_exhaustive()
     }
 }
@@ -311,9 +310,9 @@ pub struct PayloadReader<R> {
 pub(super) struct LaterSegments<R> {
     /// Positioned at the start of the next piece.
     pub(super) body: R,
-    pub(super) layout: BodyLayout,
+    layout: BodyLayout,
     digests: SegmentDigests,
-    pub(super) piece: u32,
+    piece: u32,
     pub(super) cipher: SegmentCipher,
 }
 

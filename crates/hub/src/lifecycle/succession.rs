@@ -15,7 +15,7 @@ use cresset_protocol::codec::Canonical;
 use cresset_protocol::ids::{HubId, NodeHash, TreeSize};
 use cresset_protocol::log::manifest::{EndReason, LogManifest, PreviousGeneration};
 use cresset_protocol::membership::VerifiedRoster;
-use cresset_protocol::membership::succession::SuccessionRequest;
+use cresset_protocol::membership::renewal::SuccessionRequest;
 use cresset_provenance::StoreError;
 use cresset_provenance::queues::QueueNumber;
 use cresset_provenance::restored::ClosedPublish;

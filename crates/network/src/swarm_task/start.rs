@@ -1,4 +1,4 @@
-//! Builds the swarm with its transport and services, and starts the task that drives it.
+//! Builds the swarm with its transport, and starts the task that drives it and the background tasks beside it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::net::SocketAddr;
@@ -6,22 +6,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_protocol::limits::{CONNECTION_AGE_HOURS_MAX, HANDSHAKES_CONCURRENT_MAX};
+use cresset_tasks::JoinSetExt;
 use futures::FutureExt;
+use libp2p::Stream;
 use libp2p::swarm::{self, Swarm};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::{EVENTS_WAITING_MAX, SwarmTask};
-use crate::behaviour::Behaviour;
+use crate::behaviour::{Behaviour, CARRIED_PROTOCOL, CARRY_PROTOCOL};
+use crate::carrier::{self, Carrier, Routing, open_tunnel};
 use crate::dialling::Dialling;
 use crate::handle::NetworkHandle;
 use crate::peers::Peers;
-use crate::rate_limit::RateLimits;
-use crate::routing::{Routing, open_tunnel};
-use crate::serve::RequestServer;
-use crate::services::start_services;
-use crate::transport::{self, CompletedHellos, TunnelTransport};
-use crate::{Network, NetworkError, NetworkParts, gossip, to_multiaddr};
+use crate::serve::{RateLimits, RequestServer, StreamKind, StreamServer};
+use crate::transport::{self, CompletedHellos, Tunnel, TunnelTransport};
+use crate::{Network, NetworkError, NetworkParts, clocks, gossip, to_multiaddr};
 
 /// Longer than the maximum connection age, which `close_stale_connections` enforces.
 const IDLE_TIMEOUT: Duration = Duration::from_secs((CONNECTION_AGE_HOURS_MAX + 1) * 3_600);
@@ -142,4 +142,69 @@ fn start_services_and_build_tunnels(
         incoming_circuits,
     );
     (services, tunnels)
+}
+
+/// Starts the tasks that serve streams, carry circuits and compare clocks.
+fn start_services(
+    parts: &NetworkParts,
+    routing: &Routing,
+    network: &NetworkHandle,
+    server: &RequestServer,
+    carried: mpsc::Sender<(Tunnel, Stream)>,
+) -> JoinSet<()> {
+    let mut services = JoinSet::new();
+    start_stream_servers(parts, network, server, &mut services);
+    start_circuit_services(parts, routing, network, carried, &mut services);
+    services.spawn_boxed(clocks::track_clock_offsets(network.clone(), parts.clock.clone()));
+    services
+}
+
+/// Starts a server for each kind of stream.
+fn start_stream_servers(
+    parts: &NetworkParts,
+    network: &NetworkHandle,
+    server: &RequestServer,
+    services: &mut JoinSet<()>,
+) {
+    let mut control = network.control.clone();
+
+    // `accept` fails only if the protocol already has a server.
+    for kind in StreamKind::ALL {
+        let server = StreamServer {
+            kind,
+            server: server.clone(),
+            peers: network.peers.clone(),
+            rate_limits: network.rate_limits.clone(),
+            clock: parts.clock.clone(),
+        };
+        if let Ok(incoming) = control.accept(kind.protocol()) {
+            services.spawn_boxed(server.serve_incoming_streams(incoming));
+        }
+    }
+}
+
+/// Starts the tasks for circuits: connections that one hub forwards between two others.
+fn start_circuit_services(
+    parts: &NetworkParts,
+    routing: &Routing,
+    network: &NetworkHandle,
+    carried: mpsc::Sender<(Tunnel, Stream)>,
+    services: &mut JoinSet<()>,
+) {
+    let me = parts.identity.hub;
+    let mut control = network.control.clone();
+
+    // Forward traffic between other hubs. This always runs, because a new roster may grant the role at any time.
+    if let Ok(incoming) = control.accept(CARRY_PROTOCOL) {
+        let carrier = Carrier::new(me, network.clone(), parts.membership.clone(), routing.carrier_bytes_per_s);
+        services.spawn_boxed(carrier.serve_incoming_circuits(incoming));
+    }
+
+    // Accept connections that another hub forwards to us.
+    if routing.use_carriers
+        && let Ok(incoming) = control.accept(CARRIED_PROTOCOL)
+    {
+        let membership = parts.membership.clone();
+        services.spawn_boxed(carrier::accept_circuits(me, network.clone(), membership, incoming, carried));
+    }
 }

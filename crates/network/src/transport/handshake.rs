@@ -242,7 +242,6 @@ async fn read_frame<R: AsyncRead + Unpin>(stream: &mut R) -> Result<Vec<u8>, Han
 
 /// Why a connection did not become a session.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum HandshakeError {
     /// TCP or TLS failed; the source says which alert or rule.
     #[error("the TLS handshake failed")]
@@ -274,7 +273,7 @@ pub enum HandshakeError {
     #[error("`{sender}` has too many unfinished handshakes")]
     TooMany {
         /// Address, or start of the IPv6 subnet.
-        sender: std::net::IpAddr,
+        sender: IpAddr,
     },
     #[error("the handshake took too long")]
     TimedOut,

@@ -9,6 +9,7 @@
 #[path = "hello_tests.rs"]
 mod tests;
 
+use std::cmp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,8 +26,7 @@ use minicbor::{Decode, Encode};
 use parking_lot::Mutex;
 use thiserror::Error;
 
-use super::membership::{Member, Membership, SUPPORTED_VERSIONS, sha256};
-use super::revocation::Serial;
+use super::membership::{Member, Membership, SUPPORTED_VERSIONS, Serial, sha256};
 use super::tls::ShownCertificate;
 
 /// Length of the TLS exporter value that both signatures cover.
@@ -381,16 +381,15 @@ fn negotiate_version(own: VersionRange, peer: VersionRange) -> Option<u16> {
 
 fn compare_rosters(own: &Membership, peer: &HelloBody) -> RosterRelation {
     match peer.roster_version.cmp(&own.version) {
-        std::cmp::Ordering::Less => RosterRelation::PeerBehind,
-        std::cmp::Ordering::Greater => RosterRelation::PeerAhead,
-        std::cmp::Ordering::Equal if peer.roster_digest == own.digest => RosterRelation::Same,
-        std::cmp::Ordering::Equal => RosterRelation::Disputed,
+        cmp::Ordering::Less => RosterRelation::PeerBehind,
+        cmp::Ordering::Greater => RosterRelation::PeerAhead,
+        cmp::Ordering::Equal if peer.roster_digest == own.digest => RosterRelation::Same,
+        cmp::Ordering::Equal => RosterRelation::Disputed,
     }
 }
 
 /// Why a hello fails.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum HelloError {
     /// The frame is not a hello.
     #[error("malformed hello")]

@@ -13,7 +13,6 @@ mod hello;
 mod limbo_tests;
 mod membership;
 mod profile;
-mod revocation;
 #[cfg(test)]
 #[path = "transport_tests.rs"]
 mod tests;
@@ -50,10 +49,10 @@ pub use hello::{
     RosterRelation,
 };
 pub use membership::{
-    CARRIER_ROLE, Member, Membership, MembershipError, MembershipReader, SUPPORTED_VERSIONS, key_of_peer, peer_id,
+    CARRIER_ROLE, ListError, Member, Membership, MembershipError, MembershipReader, RevocationList, Revocations,
+    SUPPORTED_VERSIONS, Serial, peer_id,
 };
 pub use profile::ProfileError;
-pub use revocation::{ListError, RevocationList, Revocations, Serial};
 pub(crate) use tunnel::{Tunnel, TunnelStream, TunnelTransport};
 
 /// Without a timeout, the kernel retries a filtered port for two minutes, with pauses of up to a minute.

@@ -13,7 +13,7 @@ use x509_cert::ext::pkix::{
 };
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
-use self::oid::{CLIENT_AUTH, EC_PUBLIC_KEY, SECP384R1, SERVER_AUTH};
+use oid::{CLIENT_AUTH, EC_PUBLIC_KEY, SECP384R1, SERVER_AUTH};
 
 /// Extensions that may be critical, because they are enforced here.
 const UNDERSTOOD: [ObjectIdentifier; 5] =
@@ -247,7 +247,6 @@ pub(crate) mod oid {
 
 /// The rule of the certificate profile that a certificate breaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ProfileError {
     /// Not DER, or not X.509.
     #[error("the certificate cannot be parsed")]

@@ -26,9 +26,8 @@ use rustls::{
 use webpki::{EndEntityCert, KeyUsage};
 use x509_cert::ext::pkix::SubjectAltName;
 
-use super::membership::{Member, Membership, MembershipReader, sha256};
+use super::membership::{Member, Membership, MembershipReader, Serial, sha256};
 use super::profile::{CertificateProfile, ProfileError, has_only_dns_name};
-use super::revocation::Serial;
 
 /// Fixes the protocol and its version in the TLS handshake, so that nothing is negotiated inside or around it.
 pub const ALPN: &[u8] = b"cresset/1";
@@ -169,7 +168,7 @@ impl fmt::Debug for CertificateResolver {
 fn build_crypto_provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![cipher_suite::TLS13_AES_256_GCM_SHA384],
-        kx_groups: vec![cresset_pinning::secp384r1_mlkem1024::SECP384R1_MLKEM1024],
+        kx_groups: vec![cresset_pinning::key_exchange::SECP384R1_MLKEM1024],
         signature_verification_algorithms: SIGNATURE_ALGORITHMS,
         ..default_provider()
     }
@@ -199,7 +198,6 @@ impl fmt::Debug for ClockTime {
 
 /// Why a TLS identity is unusable.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TlsError {
     /// The chain is empty.
     #[error("there is no TLS certificate")]
@@ -215,7 +213,7 @@ pub enum TlsError {
     KeyMismatch,
     /// rustls refused the configuration.
     #[error("the TLS configuration is inconsistent")]
-    Config(#[from] rustls::Error),
+    Config(#[from] Error),
 }
 
 /// The `tls` key of a key store.
@@ -436,7 +434,6 @@ impl fmt::Debug for PeerVerifier {
 
 /// Why a peer's certificate is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum CertificateRefused {
     /// More certificates than [`CERTIFICATE_CHAIN_MAX`].
     #[error("the peer's certificate chain is too long")]

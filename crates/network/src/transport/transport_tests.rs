@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use cresset_pinning::secp384r1_mlkem1024::GROUP_CODE;
+use cresset_pinning::key_exchange::GROUP_CODE;
 use cresset_protocol::ids::{RosterVersion, UnixSeconds};
 use cresset_protocol::limits::HELLO_FRAME_BYTES_MAX;
 use cresset_protocol::membership::root_handover::CaCertificates;
@@ -416,7 +416,6 @@ fn a_peer_id_is_the_multihash_of_the_key() {
     let key = cresset_protocol::ids::SpkiDigest([5; 32]);
     let peer = peer_id(&key);
     assert_eq!(peer.to_bytes(), [&[0x12, 0x20][..], &[5; 32]].concat());
-    assert_eq!(key_of_peer(&peer), Some(key));
 }
 
 #[test]

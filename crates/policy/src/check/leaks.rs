@@ -1,4 +1,5 @@
-//! Looks for leaks in hand-written rules, by asking the engine about every label at every exit.
+//! Looks for leaks in hand-written rules, by asking the engine about every label at every way out of a hub, with every
+//! combination of the values that a rule compares attributes with.
 //!
 //! A rule is tried in the scenarios that its own condition tells apart. Where another rule closes a gap, the attributes of that
 //! rule are varied too. So the work grows with the number of rules, and not with the product of all that they read.
@@ -8,15 +9,16 @@ use std::sync::Arc;
 
 use cedar_policy::{Effect, Policy};
 use cresset_protocol::object::marking::Tlp;
+use serde_json::{Map, Value, json};
 
-use super::exits::{EXITS, Exit, HUBS, Scenario};
 use super::finding::{Severity, UncoveredRule, UnlocatedFinding};
 use super::ineffective::ParsedPolicy;
-use super::scenarios::Reads;
 use crate::bundle::Layer;
+use crate::case::PolicyTestCase;
 use crate::decision::{Decision, Obligation};
-use crate::engine::Engine;
-use crate::input::{DecisionInput, PolicyAction};
+use crate::engine::{Engine, list_words};
+use crate::input::words::PolicyEnum;
+use crate::input::{CONTRIBUTION_TIER_MAX, ClientKind, DecisionInput, ExportSurface, PolicyAction};
 
 /// Maximum number of scenarios for one rule, and for all rules together.
 const RULE_SCENARIOS_MAX: usize = 2_048;
@@ -247,6 +249,261 @@ impl<'a> Trial<'a> {
 fn describe(scenario: &Scenario) -> String {
     let values = Vec::from_iter(scenario.iter().map(|(name, value)| format!("{name} = {value}")));
     if values.is_empty() { String::new() } else { format!(" with {}", values.join(", ")) }
+}
+
+/// Values of attributes, by names such as `principal.country`. The others have their defaults.
+type Scenario = BTreeMap<String, Value>;
+
+/// Codes that ISO 3166 leaves to its users, and an id, which stand for those that no rule names.
+const OWN_COUNTRY: &str = "XA";
+const OTHER_COUNTRY: &str = "XB";
+pub(super) const GROUP: &str = "abababababababababababababababab";
+
+/// One question to policy.
+#[derive(Clone, Copy)]
+enum Question {
+    /// A release to a hub that is addressed by name and by group.
+    Hub,
+    Bridge,
+    /// One of our own people reads.
+    Serve,
+    /// An export to a client with need to know; without a surface, in any format.
+    Export(ClientKind, Option<ExportSurface>),
+}
+
+/// A way by which content reaches somebody, if policy permits all its questions.
+pub(super) struct Exit {
+    /// As in `only_to`.
+    pub(super) name: &'static str,
+    /// Whether it leaves our own organisation.
+    is_outside: bool,
+    /// The strictest label that it carries, whatever policy permits.
+    strictest: Tlp,
+    questions: &'static [Question],
+}
+
+const TO_SYSTEM: Question = Question::Export(ClientKind::Organisation, None);
+
+const HUBS: Exit = Exit::new("other hubs", &[Question::Hub]);
+const CONSTITUENTS: Exit = Exit::new("constituents", &[Question::Export(ClientKind::Constituent, None)]);
+
+pub(super) const EXITS: [Exit; 11] = [
+    HUBS,
+    Exit::new("bridges", &[Question::Bridge]),
+    Exit::new("bridges", &[TO_SYSTEM, Question::by(ClientKind::Organisation, ExportSurface::Bridges)]),
+    CONSTITUENTS,
+    Exit::new("notify", &[Question::Serve, Question::by(ClientKind::Person, ExportSurface::Notify)]),
+    Exit::new("misp-servers", &[TO_SYSTEM, Question::by(ClientKind::Organisation, ExportSurface::MispServers)]),
+    Exit {
+        strictest: Tlp::Amber,
+        ..Exit::new("assistants", &[Question::Serve, Question::by(ClientKind::Person, ExportSurface::Assistant)])
+    },
+    Exit::new("matching", &[TO_SYSTEM, Question::by(ClientKind::Organisation, ExportSurface::Matching)]),
+    Exit::new("public", &[Question::Export(ClientKind::Anyone, None)]),
+    Exit { is_outside: false, ..Exit::new("our own people", &[Question::Serve]) },
+    Exit { is_outside: false, ..Exit::new("our own systems", &[TO_SYSTEM]) },
+];
+
+impl Exit {
+    const fn new(name: &'static str, questions: &'static [Question]) -> Self {
+        Self { name, is_outside: true, strictest: Tlp::Red, questions }
+    }
+
+    fn actions(&self) -> impl Iterator<Item = PolicyAction> {
+        self.questions.iter().map(|question| question.action())
+    }
+
+    /// Whether an attribute can have this value at this exit.
+    fn accepts(&self, name: &str, value: &Value) -> bool {
+        let scenario = Scenario::from([(name.to_owned(), value.clone())]);
+        self.questions.iter().all(|question| question.read(&scenario).is_some())
+    }
+
+    /// The inputs of its questions, without the attributes that mean nothing here. `None` if it is never asked in this scenario.
+    fn build_inputs(&self, scenario: &Scenario) -> Option<Vec<DecisionInput>> {
+        let mut scenario = scenario.clone();
+        scenario.retain(|name, value| !name.starts_with("principal.") || self.accepts(name, value));
+
+        // A hub releases only its own objects.
+        let is_asked =
+            |input: &DecisionInput| input.question != PolicyAction::Release || input.situation.object.origin.is_none();
+        self.questions.iter().map(|question| question.read(&scenario).filter(is_asked)).collect()
+    }
+}
+
+impl Question {
+    const fn by(client: ClientKind, surface: ExportSurface) -> Self {
+        Self::Export(client, Some(surface))
+    }
+
+    const fn action(self) -> PolicyAction {
+        match self {
+            Self::Hub | Self::Bridge => PolicyAction::Release,
+            Self::Serve => PolicyAction::Serve,
+            Self::Export(..) => PolicyAction::Export,
+        }
+    }
+
+    /// Writes the question as a test case, and reads it. The baseline permits as much as it can in the defaults.
+    fn read(self, scenario: &Scenario) -> Option<DecisionInput> {
+        let principal = match self {
+            Self::Hub | Self::Bridge => json!({ "country": OTHER_COUNTRY, "named": true, "groups": [GROUP] }),
+            Self::Serve => json!({ "kind": ClientKind::Person.word() }),
+            Self::Export(kind, _) => json!({ "kind": kind.word(), "needToKnow": true }),
+        };
+        let mut case = json!({
+            "question": self.action().action(),
+            "expect": "held",
+            "principal": principal,
+            "resource": { "tlp": "CLEAR", "pap": "CLEAR" },
+            "context": { "ownCountry": OWN_COUNTRY, "addressedGroups": [GROUP], "surface": ExportSurface::Misp.word() },
+        });
+
+        let fixed = match self {
+            Self::Bridge => Some(("principal.roles", json!(["bridge"]))),
+            Self::Export(_, Some(surface)) => Some(("context.surface", json!(surface.word()))),
+            _ => None,
+        };
+        let varied = scenario.iter().map(|(name, value)| (name.as_str(), value.clone()));
+        for (name, value) in varied.chain(fixed) {
+            let (variable, attribute) = name.split_once('.')?;
+            let table: &mut Map<String, Value> = case.get_mut(variable)?.as_object_mut()?;
+            table.insert(attribute.to_owned(), value);
+        }
+
+        PolicyTestCase::read(case.as_object()?).ok().map(|case| case.input)
+    }
+}
+
+/// The label and the exit determine these.
+const GIVEN: [&str; 4] = ["resource.tlp", "principal.kind", "principal.own", "principal.scope"];
+const TIMES: [&str; 4] = ["context.now", "resource.logged", "resource.notBefore", "resource.destroyBy"];
+
+/// Every word of an enumeration of this size is tried.
+const FEW_WORDS: usize = 5;
+
+/// The attributes that some rules read, each with the texts that they compare it with.
+#[derive(Clone, Default, PartialEq)]
+struct Reads(BTreeMap<String, BTreeSet<String>>);
+
+impl Reads {
+    fn add_rule(&mut self, policy: &Policy) {
+        let json = policy.to_json().unwrap_or_default();
+        if let Some(id) = json.pointer("/principal/entity/id").and_then(Value::as_str) {
+            self.0.entry("principal.id".to_owned()).or_default().insert(id.to_owned());
+        }
+
+        let conditions = json.get("conditions").and_then(Value::as_array).into_iter().flatten();
+        conditions.filter_map(|condition| condition.get("body")).for_each(|body| self.add_condition(body));
+    }
+
+    /// The attributes whose values cannot be enumerated.
+    fn list_uncovered(&self) -> Vec<&str> {
+        let uncovered = self.0.iter().filter(|(name, texts)| list_values(name, texts).is_empty());
+        uncovered.map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// Every combination of values, beginning with the one that sets nothing.
+    fn list_scenarios(&self) -> impl Iterator<Item = Scenario> + use<> {
+        let choices = Vec::from_iter(self.0.iter().map(|(name, texts)| (name.clone(), list_values(name, texts))));
+        let count = choices.iter().fold(1_usize, |count, (_, values)| count.saturating_mul(values.len() + 1));
+
+        (0..count).map(move |mut number| {
+            let mut scenario = Scenario::new();
+            for (name, values) in &choices {
+                // The digit 0 leaves an attribute at its default.
+                let digit = number % (values.len() + 1);
+                number /= values.len() + 1;
+                if let Some(value) = digit.checked_sub(1).and_then(|index| values.get(index)) {
+                    scenario.insert(name.clone(), value.clone());
+                }
+            }
+            scenario
+        })
+    }
+
+    /// Splits a condition in Cedar's JSON form into its comparisons.
+    fn add_condition(&mut self, condition: &Value) {
+        let operands = ["&&", "||", "!", "if-then-else"].into_iter().find_map(|operator| condition.get(operator));
+        if let Some(operands) = operands.and_then(Value::as_object) {
+            return operands.values().for_each(|operand| self.add_condition(operand));
+        }
+
+        let mut comparison = Comparison::default();
+        comparison.add(condition);
+
+        // Without a literal, it compares two attributes or asks whether one is set. These make it both true and false.
+        if comparison.texts.is_empty() {
+            comparison.texts.extend([OTHER_COUNTRY, OWN_COUNTRY, GROUP].map(str::to_owned));
+        }
+        for name in comparison.attributes.into_iter().filter(|name| !GIVEN.contains(&name.as_str())) {
+            self.0.entry(name).or_default().extend(comparison.texts.iter().cloned());
+        }
+    }
+}
+
+#[derive(Default)]
+struct Comparison {
+    attributes: Vec<String>,
+    texts: Vec<String>,
+}
+
+impl Comparison {
+    fn add(&mut self, json: &Value) {
+        let text_at = |pointer| json.pointer(pointer).and_then(Value::as_str);
+        if let (Some(variable), Some(attribute)) = (text_at("/left/Var"), text_at("/attr")) {
+            return self.attributes.push(format!("{variable}.{attribute}"));
+        }
+        if text_at("/is/left/Var").is_some() {
+            return;
+        }
+
+        self.attributes.extend(text_at("/Var").map(|variable| format!("{variable}.id")));
+        self.texts.extend(text_at("/Value").or_else(|| text_at("/__entity/id")).map(str::to_owned));
+
+        // A pattern matches its own text without the wildcards.
+        if let Some(pattern) = json.get("pattern").and_then(Value::as_array) {
+            self.texts.push(pattern.iter().filter_map(|part| part.get("Literal")?.as_str()).collect());
+        }
+
+        match json {
+            Value::Object(parts) => parts.values().for_each(|part| self.add(part)),
+            Value::Array(parts) => parts.iter().for_each(|part| self.add(part)),
+            _ => {}
+        }
+    }
+}
+
+/// The values to try for an attribute, besides its default. The reader of test cases knows which ones it can have.
+fn list_values(name: &str, literals: &BTreeSet<String>) -> Vec<Value> {
+    if TIMES.contains(&name) {
+        return Vec::new();
+    }
+
+    let texts = list_texts(name, literals);
+    let mut values = vec![json!(false), json!(true)];
+    values.extend((0..CONTRIBUTION_TIER_MAX).map(Value::from));
+    values.extend(texts.iter().flat_map(|text| [json!(text), json!([text])]));
+    if texts.len() > 1 {
+        values.push(json!(texts));
+    }
+
+    values.retain(|value| HUBS.accepts(name, value) || CONSTITUENTS.accepts(name, value));
+    values
+}
+
+/// The literals, or for an enumeration the words that they can match and one other.
+fn list_texts<'a>(name: &str, literals: &'a BTreeSet<String>) -> Vec<&'a str> {
+    // A surface that names an exit is asked by that exit alone.
+    let formats = ExportSurface::ALL.map(PolicyEnum::word);
+    let words = if name == "context.surface" { formats.as_slice() } else { list_words(name) };
+    if words.is_empty() {
+        return literals.iter().map(String::as_str).collect();
+    }
+
+    let is_read = |word: &&str| words.len() <= FEW_WORDS || literals.iter().any(|text| word.contains(text.as_str()));
+    let (read, others): (Vec<&str>, Vec<&str>) = words.iter().copied().partition(is_read);
+    read.into_iter().chain(others.into_iter().take(1)).collect()
 }
 
 #[cfg(test)]

@@ -197,7 +197,7 @@ fn normalise_words(text: &str) -> String {
     let mut normalised = String::with_capacity(text.len() + 2);
     normalised.push(' ');
 
-    for c in text.chars().filter(|c| !super::phrases::is_invisible(*c)) {
+    for c in text.chars().filter(|c| !crate::detectors::values::is_invisible(*c)) {
         let folded = fold_character(c);
         if folded != ' ' || !normalised.ends_with(' ') {
             normalised.push(folded);

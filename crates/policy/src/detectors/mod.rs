@@ -13,14 +13,9 @@ mod classified;
 mod examine;
 mod field;
 mod findings;
-mod known_roles;
-mod networks;
-mod object_kind;
-mod phrases;
 mod pseudonym;
 mod repeats;
 mod role_detector;
-mod split;
 mod text;
 mod values;
 
@@ -31,13 +26,11 @@ use thiserror::Error;
 
 use repeats::VALUES_MAX;
 
-pub use self::assets::{AssetIndex, Holder, InternalAssetError};
-pub use self::findings::{Victims, findings_in};
-pub use self::object_kind::{NationalSources, stated_kind_in};
-pub use self::split::answering_element;
+pub use assets::{AssetIndex, Holder, InternalAssetError, NetworkTable, NetworkTableError};
 pub use classified::ClassificationAuthority;
+pub use examine::answering_element;
 pub use field::FileTexts;
-pub use networks::{NetworkTable, NetworkTableError};
+pub use findings::{NationalSources, Victims, findings_in, stated_kind_in};
 pub use pseudonym::PseudonymKey;
 
 /// The detector version recorded with each release. Findings can be reproduced only by someone who has the values.
@@ -118,7 +111,6 @@ const PLACE_CHARS_MAX: usize = 120;
 
 /// Why the detectors rejected an object.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum DetectorError {
     /// It carries a classification mark.
     #[error("{authority} classification mark in {place}: this network is not approved for classified information")]

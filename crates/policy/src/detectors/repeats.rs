@@ -9,10 +9,9 @@ use cresset_protocol::object::schema::{FieldRoles, Schema, UnitRole, ValueKind};
 use data_encoding::BASE64_MIME;
 
 use super::field::{FileTexts, decode_scalar_text, find_indicator_or_proposal_value};
-use super::known_roles::KnownRoles;
-use super::phrases::{Phrase, PhraseIndex};
+use super::role_detector::KnownRoles;
 use super::text::{self, decode_variants};
-use super::values::{ValueOccurrence, for_each_creator_name, for_each_value};
+use super::values::{Phrase, PhraseIndex, ValueOccurrence, for_each_creator_name, for_each_value};
 use crate::decision::Obligation;
 
 /// Maximum number of restricted values searched for in one object. Each restricted attribute yields about two.

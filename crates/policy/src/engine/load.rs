@@ -4,6 +4,7 @@
 //! types, not string values, so a `forbid` with a misspelt value would load and silently protect nothing.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::{Arc, RwLock};
 
 use cedar_policy::{
@@ -16,13 +17,14 @@ use cresset_protocol::object::cti::{CtiObject, ObjectKind};
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Pap, Tlp};
 use serde_json::Value;
 
-use super::{ActionPolicies, Engine, EngineError, OBLIGE, RuleAnnotationError, bounds, collect_deciding_rule_ids};
+use super::{ActionPolicies, Engine, EngineError, OBLIGE, RuleAnnotationError, collect_deciding_rule_ids};
 use crate::bundle::{Layer, PolicyBundle};
 use crate::cedar::{CLASS, CONTENT, EntityBuilder};
 use crate::decision::{Obligation, Rule};
 use crate::input::words::PolicyEnum;
 use crate::input::{Anchoring, CarrierScope, ClientKind, ExportSurface, Lane, PersonalData, PolicyAction, Sector};
 use crate::sharing::{self, SharingTable};
+use crate::statement;
 
 const RELAY: &str = PolicyAction::Relay.action();
 const WITHDRAW: &str = PolicyAction::Withdraw.action();
@@ -116,7 +118,7 @@ impl EngineBuilder {
     }
 
     pub(crate) fn add_bundle(&mut self, bundle: &PolicyBundle) -> Result<(), EngineError> {
-        if let Some(excess) = bounds::find_exceeded_limit(&bundle.policies) {
+        if let Some(excess) = statement::find_exceeded_limit(&bundle.policies) {
             return Err(build_policy_text_error(bundle, excess));
         }
 
@@ -338,7 +340,7 @@ fn build_annotation_error(bundle: &PolicyBundle, policy: &Policy, fault: RuleAnn
     EngineError::Annotation { bundle: bundle.name.clone(), policy: id, fault }
 }
 
-fn build_policy_text_error(bundle: &PolicyBundle, reason: impl std::fmt::Display) -> EngineError {
+fn build_policy_text_error(bundle: &PolicyBundle, reason: impl fmt::Display) -> EngineError {
     EngineError::Text { bundle: bundle.name.clone(), reason: reason.to_string() }
 }
 
@@ -349,7 +351,7 @@ impl Engine {
     /// A bundle that does not parse, does not validate against its schema, lacks `@id` or `@words`, repeats an id, names an
     /// unknown obligation, or could widen what the layers below allow.
     pub fn with_bundles(bundles: &[PolicyBundle]) -> Result<Self, EngineError> {
-        bounds::run_with_large_stack(|| build_engine(bundles))
+        statement::run_with_large_stack(|| build_engine(bundles))
     }
 
     /// The default TLP for a source's unlabelled content: the strictest among the matching rules. It is AMBER+STRICT if no rule
@@ -520,8 +522,8 @@ impl ValidValues {
     }
 }
 
-impl std::fmt::Display for ValidValues {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Display for ValidValues {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Words(words) | Self::WordsOrNone(words) => write!(f, "one of {}", words.join(", ")),
             Self::Countries => f.write_str("a two-letter upper-case country code"),

@@ -7,10 +7,9 @@ use cresset_protocol::object::cti::{CtiObject, ObjectKind, Unit, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, HeldReason, IdentifierRole, Marking, Tlp};
 use cresset_protocol::object::schema::MispSchema;
 
-use super::*;
+use super::{SuggestedChange, SuggestionBudget, why_not, *};
 use crate::input::Lane;
 use crate::plan::{Addressing, Recipient, ReleaseOrigin, plan_release_in};
-use crate::why_not::{SuggestedChange, SuggestionBudget, why_not};
 
 const GROUP: GroupId = GroupId([7; 16]);
 const NOW: UnixSeconds = UnixSeconds(1_790_000_000);

@@ -77,7 +77,6 @@ impl ReleaseAudit {
 
 /// A missing or invalid approval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ApprovalError {
     #[error("policy requires a second person, and nobody has approved it")]
     Missing,

@@ -105,6 +105,25 @@ impl ReleaseAudit {
             _ => engine.rule(CONTAINER_HELD).cloned().into_iter().collect(),
         }
     }
+
+    /// Fills in the decisions from the table's inputs. A class and recipient that `is_granted` rejects is denied unasked.
+    fn decide(&mut self, engine: &Engine, is_granted: impl Fn(u32, &HubPrincipal) -> bool) {
+        let mut decisions = Vec::new();
+        for class in 0..self.classes.len() as u32 {
+            for (index, recipient) in self.recipients.iter().enumerate() {
+                decisions.push(match self.input(class, index) {
+                    Some(input) if is_granted(class, recipient) => {
+                        RecordedDecision::from(engine.decide(&input).as_ref())
+                    }
+                    _ => RecordedDecision::outside_history_grant(),
+                });
+            }
+        }
+        (self.answers, self.decisions) = deduplicate_with_indices(decisions.into_iter());
+
+        let context = self.build_decision_context();
+        self.relay = self.classes.iter().map(|class| engine.relay(class, &context)).collect();
+    }
 }
 
 /// The plan that follows from a decision table.
@@ -272,27 +291,6 @@ fn build_decision_table(
     audit.check().map_err(PlanError::TooLarge)?;
     audit.to_bytes().map_err(PlanError::TooLarge)?;
     Ok(audit)
-}
-
-impl ReleaseAudit {
-    /// Fills in the decisions from the table's inputs. A class and recipient that `is_granted` rejects is denied unasked.
-    fn decide(&mut self, engine: &Engine, is_granted: impl Fn(u32, &HubPrincipal) -> bool) {
-        let mut decisions = Vec::new();
-        for class in 0..self.classes.len() as u32 {
-            for (index, recipient) in self.recipients.iter().enumerate() {
-                decisions.push(match self.input(class, index) {
-                    Some(input) if is_granted(class, recipient) => {
-                        RecordedDecision::from(engine.decide(&input).as_ref())
-                    }
-                    _ => RecordedDecision::outside_history_grant(),
-                });
-            }
-        }
-        (self.answers, self.decisions) = deduplicate_with_indices(decisions.into_iter());
-
-        let context = self.build_decision_context();
-        self.relay = self.classes.iter().map(|class| engine.relay(class, &context)).collect();
-    }
 }
 
 /// The marking class of each unit of an object, deduplicated: even a million units have only a few classes.

@@ -239,7 +239,6 @@ fn find_changed_countries(then: &[HubPrincipal], now: &[HubPrincipal]) -> BTreeS
 
 /// Why a saved plan is no longer valid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum StalePlanError {
     /// Another document, or another version of it.
     #[error("the document is not the one that the plan was made for")]
@@ -266,7 +265,6 @@ fn format_countries(countries: &BTreeSet<Country>) -> String {
 
 /// An error from encoding or decoding a plan file.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum PlanFileError {
     /// Not canonical.
     #[error("invalid plan file")]

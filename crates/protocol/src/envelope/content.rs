@@ -112,7 +112,6 @@ const fn encoded_string_len(len: usize) -> usize {
 
 /// Why a plaintext cannot be made or read.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ContentError {
     /// Beyond the limit of an object or a share.
     #[error("{0} bytes are too many for one envelope")]

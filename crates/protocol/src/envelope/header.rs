@@ -1,24 +1,25 @@
-//! The envelope header: the unencrypted metadata of an envelope, whose digest is stored in its log leaf.
+//! The envelope header, and what it addresses: stanzas (keys encrypted to one recipient with HPKE) and their key
+//! derivation contexts.
 //!
 //! All keys of its CBOR map are optional, because the full, wire and prefix forms share one type.
 
-#[cfg(test)]
-#[path = "header_tests.rs"]
-mod tests;
+use std::fmt;
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use super::segments::{BodyDigester, BodyLayout, LayoutError, SegmentDigests, padme};
+use super::segments::{BodyDigester, BodyLayout, LayoutError, STANZA_BYTES, SegmentDigests, padme};
 use crate::codec::{self, CodecError};
 use crate::diagnostic::ensure;
 use crate::domain;
+use crate::hash::sha256;
 use crate::ids::{
-    AudienceId, Binding, ConsortiumId, GrantSerial, HeaderDigest, KeyCommitment, KeyPeriod, LogId, RosterDigest,
-    RosterVersion, SegmentRoot,
+    AudienceId, Binding, ConsortiumId, EncryptionKeyId, GrantSerial, HeaderDigest, HubId, KeyCommitment, KeyPeriod,
+    LogId, RosterDigest, RosterVersion, SegmentRoot,
 };
 use crate::leaves::leaf::Leaf;
 use crate::limits::{HEADER_BYTES_MAX, OBJECT_BYTES_MAX, SEGMENT_BYTES, STANZAS_MAX};
+use crate::signing::{EncryptionPublicKey, WrongLength};
 use crate::suite::Suite;
 
 /// A complete envelope header. Its digest is the binding field (X) of the envelope's log leaf.
@@ -275,18 +276,6 @@ impl EnvelopeHeader {
         Self::from_map(&map, extensions, *consortium, *log)
     }
 
-    /// Parses the full form.
-    ///
-    /// # Errors
-    /// A [`HeaderError`] if the header is malformed. Unknown suites are accepted.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, HeaderError> {
-        let (map, extensions) = decode_map(bytes)?;
-        let (Some(consortium), Some(log)) = (map.consortium, map.log) else {
-            return Err(HeaderError::Keys);
-        };
-        Self::from_map(&map, extensions, consortium, log)
-    }
-
     /// The digest that the envelope's log leaf stores as its binding: SHA-256(label || full header).
     pub fn digest(&self) -> HeaderDigest {
         HeaderDigest(domain::ENVELOPE.digest(&[&self.to_bytes()]))
@@ -297,7 +286,7 @@ impl EnvelopeHeader {
     /// # Errors
     /// [`HeaderError::NotBound`].
     pub fn check_bound_by(&self, leaf: &Leaf) -> Result<(), HeaderError> {
-        if leaf.binding == Binding(self.digest().0) { Ok(()) } else { Err(HeaderError::NotBound) }
+        ensure(leaf.binding == Binding(self.digest().0), HeaderError::NotBound)
     }
 
     /// Checks a whole body against the header, without any key.
@@ -480,7 +469,6 @@ fn encode_map_from_parts(count: u64, parts: &[&[u8]]) -> Vec<u8> {
 
 /// Why a header is malformed or does not match its leaf.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum HeaderError {
     #[error("header is not canonical")]
     Codec(#[from] CodecError),
@@ -514,3 +502,72 @@ pub enum HeaderError {
     #[error("envelope header does not match the digest in its log leaf")]
     NotBound,
 }
+
+/// A key encrypted for one recipient, or 32 zero bytes for a hub outside the audience: all stanzas look alike.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Stanza(Box<[u8; STANZA_BYTES]>);
+
+impl Stanza {
+    pub fn as_bytes(&self) -> &[u8] {
+        self.0.as_slice()
+    }
+}
+
+impl TryFrom<&[u8]> for Stanza {
+    type Error = WrongLength;
+
+    fn try_from(bytes: &[u8]) -> Result<Self, WrongLength> {
+        let wrong = WrongLength { what: "Stanza", len: bytes.len(), expected: STANZA_BYTES };
+        bytes.try_into().map(|bytes| Self(Box::new(bytes))).map_err(|_| wrong)
+    }
+}
+
+impl fmt::Debug for Stanza {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Stanza(..)")
+    }
+}
+
+/// Position of a hub's stanza. In grants and padded direct envelopes, stanzas are sorted by hub id.
+pub fn stanza_position(hubs: &[HubId], hub: &HubId) -> Option<usize> {
+    hubs.binary_search(hub).ok()
+}
+
+/// Identifier of an encryption key: SHA-256 of the public key.
+pub fn encryption_key_id(key: &EncryptionPublicKey) -> EncryptionKeyId {
+    EncryptionKeyId(sha256(&[key.as_bytes()]))
+}
+
+/// HPKE info of a grant's stanza: label || suite || consortium || log || roster digest || serial || recipient.
+pub fn grant_context(terms: &HeaderParams, stanzas: &StanzaParams, serial: GrantSerial, recipient: &HubId) -> Vec<u8> {
+    domain::GRANT.message(&[
+        &terms.suite.to_be_bytes(),
+        terms.consortium.as_bytes(),
+        terms.log.as_bytes(),
+        stanzas.roster_digest.as_bytes(),
+        &serial.0.to_be_bytes(),
+        recipient.as_bytes(),
+    ])
+}
+
+/// HPKE info of a direct envelope's stanza: label || suite || consortium || log || roster digest || recipient key id.
+///
+/// The recipient is named by key, not by hub: recovery and auditor keys belong to no active hub.
+pub fn direct_context(terms: &HeaderParams, stanzas: &StanzaParams, recipient: &EncryptionPublicKey) -> Vec<u8> {
+    domain::DIRECT.message(&[
+        &terms.suite.to_be_bytes(),
+        terms.consortium.as_bytes(),
+        terms.log.as_bytes(),
+        stanzas.roster_digest.as_bytes(),
+        encryption_key_id(recipient).as_bytes(),
+    ])
+}
+
+/// HKDF info of an audience id: label || consortium || log || serial of the grant.
+pub fn audience_context(consortium: &ConsortiumId, log: &LogId, serial: GrantSerial) -> Vec<u8> {
+    domain::AUDIENCE.message(&[consortium.as_bytes(), log.as_bytes(), &serial.0.to_be_bytes()])
+}
+
+#[cfg(test)]
+#[path = "header_tests.rs"]
+mod tests;

@@ -48,6 +48,20 @@ fn leaf_of(header: &EnvelopeHeader) -> Leaf {
     }
 }
 
+impl EnvelopeHeader {
+    /// Parses the full form.
+    ///
+    /// # Errors
+    /// A [`HeaderError`] if the header is malformed. Unknown suites are accepted.
+    fn from_bytes(bytes: &[u8]) -> Result<Self, HeaderError> {
+        let (map, extensions) = decode_map(bytes)?;
+        let (Some(consortium), Some(log)) = (map.consortium, map.log) else {
+            return Err(HeaderError::Keys);
+        };
+        Self::from_map(&map, extensions, consortium, log)
+    }
+}
+
 #[test]
 fn every_kind_round_trips_in_both_forms() {
     for header in all_kinds() {

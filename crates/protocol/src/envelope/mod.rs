@@ -5,7 +5,6 @@
 mod content;
 mod header;
 mod segments;
-mod stanza;
 
 pub use self::content::{ContentError, KeyGrantShare, PlaintextPrefix, parse_front, plaintext_bytes};
 pub use self::header::{
@@ -16,4 +15,4 @@ pub use self::segments::{
     BodyDigester, BodyLayout, LayoutError, SEGMENT_TAG_BYTES, STANZA_BYTES, STANZA_KEY_BYTES, SegmentDigests, padme,
     segment_nonce,
 };
-pub use stanza::{Stanza, audience_context, direct_context, encryption_key_id, grant_context, stanza_position};
+pub use header::{Stanza, audience_context, direct_context, encryption_key_id, grant_context, stanza_position};

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use thiserror::Error;
 
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::hash::Hasher;
 use crate::ids::SegmentRoot;
@@ -65,17 +66,6 @@ impl BodyLayout {
         let Some(segment) = index.checked_sub(self.first_segment()) else { return Some(0..stanzas) };
         let start = stanzas + u64::from(segment) * STEP;
         (u64::from(segment) < self.segments()).then(|| start..(start + STEP).min(self.body_bytes()))
-    }
-
-    /// All pieces, in order.
-    pub fn pieces(&self) -> impl Iterator<Item = Range<u64>> + use<> {
-        let layout = *self;
-        (0..).map_while(move |index| layout.piece(index))
-    }
-
-    /// Number of pieces.
-    pub fn piece_count(&self) -> u64 {
-        self.segments() + u64::from(self.first_segment())
     }
 
     /// Index of the piece that is the first segment.
@@ -159,18 +149,6 @@ impl SegmentDigests {
         digester.finish()
     }
 
-    /// Verifies untrusted digests against the header's root.
-    ///
-    /// # Errors
-    /// [`LayoutError::Root`] unless they are exactly the digests that give `root`.
-    pub fn from_parts(layout: &BodyLayout, digests: Vec<[u8; 32]>, root: &SegmentRoot) -> Result<Self, LayoutError> {
-        let digests = Self(digests);
-        if digests.0.len() as u64 != layout.piece_count() || digests.root() != *root {
-            return Err(LayoutError::Root);
-        }
-        Ok(digests)
-    }
-
     /// The digests, in the order of the pieces.
     pub fn as_slice(&self) -> &[[u8; 32]] {
         &self.0
@@ -188,7 +166,7 @@ impl SegmentDigests {
     pub fn check_piece(&self, index: u32, piece: &[u8]) -> Result<(), LayoutError> {
         let mut hash = new_piece_hasher(index);
         hash.update(piece);
-        if self.0.get(index as usize) == Some(&hash.finish()) { Ok(()) } else { Err(LayoutError::Piece(index)) }
+        ensure(self.0.get(index as usize) == Some(&hash.finish()), LayoutError::Piece(index))
     }
 }
 
@@ -204,7 +182,6 @@ fn new_piece_hasher(index: u32) -> Hasher {
 
 /// Why an envelope body does not match its header.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum LayoutError {
     /// Wrong length.
     #[error("envelope body has {len} bytes, not {expected}")]
@@ -242,6 +219,19 @@ mod tests {
         (0..layout.body_bytes()).map(|n| n as u8).collect()
     }
 
+    impl BodyLayout {
+        /// All pieces, in order.
+        fn pieces(&self) -> impl Iterator<Item = Range<u64>> + use<> {
+            let layout = *self;
+            (0..).map_while(move |index| layout.piece(index))
+        }
+
+        /// Number of pieces.
+        fn piece_count(&self) -> u64 {
+            self.segments() + u64::from(self.first_segment())
+        }
+    }
+
     #[test]
     fn pieces_tile_the_body() {
         for (stanzas, padded) in [(0, 512), (0, 65_536), (1, 65_536), (3, 67_584), (0, 1 << 20)] {
@@ -261,12 +251,11 @@ mod tests {
         let layout = BodyLayout::new(2, 67_584);
         let body = body(&layout);
         let digests = SegmentDigests::of_body(&layout, &body).unwrap();
-        let again = SegmentDigests::from_parts(&layout, digests.as_slice().to_vec(), &digests.root()).unwrap();
         for (range, index) in layout.pieces().zip(0u32..) {
             let piece = &body[range.start as usize..range.end as usize];
-            assert_eq!(again.check_piece(index, piece), Ok(()));
-            assert_eq!(again.check_piece(index + 1, piece), Err(LayoutError::Piece(index + 1)));
-            assert_eq!(again.check_piece(index, &piece[1..]), Err(LayoutError::Piece(index)));
+            assert_eq!(digests.check_piece(index, piece), Ok(()));
+            assert_eq!(digests.check_piece(index + 1, piece), Err(LayoutError::Piece(index + 1)));
+            assert_eq!(digests.check_piece(index, &piece[1..]), Err(LayoutError::Piece(index)));
         }
     }
 
@@ -283,15 +272,9 @@ mod tests {
     }
 
     #[test]
-    fn wrong_digests_and_lengths_are_refused() {
+    fn wrong_lengths_are_refused() {
         let layout = BodyLayout::new(0, 67_584);
-        let digests = SegmentDigests::of_body(&layout, &body(&layout)).unwrap();
-        let mut swapped = digests.as_slice().to_vec();
-        swapped.swap(0, 1);
-        let longer = [digests.as_slice(), &[[0; 32]]].concat();
-        for wrong in [swapped, longer, digests.as_slice()[..1].to_vec(), Vec::new()] {
-            assert_eq!(SegmentDigests::from_parts(&layout, wrong, &digests.root()), Err(LayoutError::Root));
-        }
+
         let body = body(&layout);
         let expected = layout.body_bytes();
         for (wrong, len) in [(&body[1..], expected - 1), (&[body.as_slice(), &[0, 0]].concat(), expected + 2)] {

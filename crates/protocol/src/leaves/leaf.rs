@@ -10,7 +10,7 @@ use crate::hash::sha256;
 use crate::ids::{Binding, Commitment, NodeHash, UnixSeconds};
 
 /// First bytes of every leaf.
-pub const LEAF_MAGIC: [u8; 4] = *b"CRL1";
+const LEAF_MAGIC: [u8; 4] = *b"CRL1";
 /// Length of a leaf in bytes.
 pub const LEAF_BYTES: usize = 80;
 
@@ -299,7 +299,6 @@ impl<'b, C> Decode<'b, C> for Leaf {
 
 /// Why a leaf cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum LeafError {
     /// Not exactly 80 bytes.
     #[error("a leaf has {LEAF_BYTES} bytes, not {0}")]

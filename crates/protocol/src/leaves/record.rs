@@ -9,6 +9,7 @@ use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 use thiserror::Error;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
+use crate::diagnostic::ensure;
 use crate::domain;
 use crate::hash::{HmacKey, sha256};
 use crate::ids::{Commitment, ConsortiumId, LogId};
@@ -90,11 +91,7 @@ impl Opening {
             return Err(OpeningError::ShareSize(self.share.len()));
         }
         // The commitment is public, so the comparison need not be constant-time.
-        if self.commitment(consortium, log, leaf.kind, leaf.flags) == leaf.commitment {
-            Ok(())
-        } else {
-            Err(OpeningError::Commitment)
-        }
+        ensure(self.commitment(consortium, log, leaf.kind, leaf.flags) == leaf.commitment, OpeningError::Commitment)
     }
 }
 
@@ -124,7 +121,7 @@ impl AuditPart {
         if self.audit.len() > RELEASE_AUDIT_BYTES_MAX {
             return Err(OpeningError::AuditSize(self.audit.len()));
         }
-        if self.inner_mac() == opening.inner_mac { Ok(()) } else { Err(OpeningError::Audit) }
+        ensure(self.inner_mac() == opening.inner_mac, OpeningError::Audit)
     }
 }
 
@@ -135,7 +132,6 @@ pub const fn empty_audit(r2: Blinding) -> AuditPart {
 
 /// Why an opening or audit part does not match its leaf.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum OpeningError {
     #[error("the record's shareable part of {0} bytes is over the limit")]
     ShareSize(usize),

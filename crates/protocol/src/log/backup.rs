@@ -147,7 +147,6 @@ pub fn keepers(log: &LogId, hubs: impl IntoIterator<Item = HubId>) -> Vec<HubId>
 
 /// Why a backup cannot be made or read.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum BackupError {
     /// Too much data for one backup.
     #[error("{leaves} private log records with {bytes} bytes are too many for one backup")]

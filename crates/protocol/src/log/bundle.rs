@@ -9,7 +9,7 @@ use crate::codec::{self, CodecError};
 use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{ConsortiumId, LeafIndex, LogId, PolicyDigest, RosterVersion, TreeSize, UnixSeconds};
-use crate::limits::{BUNDLE_FILES_MAX, BUNDLE_MANIFEST_BYTES_MAX};
+use crate::limits::{BUNDLE_FILES_MAX, BUNDLE_MANIFEST_BYTES_MAX, ENTRY_BYTES_MAX};
 use crate::log::checkpoint::Origin;
 use crate::log::leaf::{LEAF_BYTES, Leaf, LeafError};
 use crate::log::record::Opening;
@@ -147,7 +147,7 @@ pub struct SidecarItem {
 
 impl Sidecar {
     /// Largest encoding: every leaf with header and opening.
-    pub const BYTES_MAX: usize = TILE_WIDTH as usize * crate::limits::ENTRY_BYTES_MAX;
+    pub const BYTES_MAX: usize = TILE_WIDTH as usize * ENTRY_BYTES_MAX;
 
     /// Returns the canonical encoding.
     pub fn to_bytes(&self) -> Vec<u8> {
@@ -294,7 +294,6 @@ const PATH_BYTES_MAX: usize = 160;
 
 /// Why a file of a bundle is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum BundleError {
     /// The encoding is not canonical or has the wrong structure.
     #[error("malformed bundle file")]

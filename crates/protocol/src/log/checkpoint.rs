@@ -1,4 +1,5 @@
-//! Checkpoints: a log's size and root, and the note with which its two keys sign them.
+//! Checkpoints: a log's size and root, and the note (C2SP signed-note: text, blank line, signature lines) with which
+//! its two keys sign them.
 //!
 //! Text as in C2SP tlog-checkpoint, without extension lines; both lines sign the `cosigned_message` of C2SP
 //! tlog-cosignature for the range from 0, so that one pair of signatures is a log's and a cosigner's at once.
@@ -10,9 +11,9 @@ use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 use thiserror::Error;
 
 use crate::diagnostic::ensure;
+use crate::hash::sha256;
 use crate::ids::{NodeHash, TreeSize, UnixSeconds};
-use crate::limits::{DOMAIN_BYTES_MAX, ORIGIN_BYTES_MAX, TREE_SIZE_MAX};
-use crate::log::note::{KeyHint, Note, NoteSyntaxError, SignatureLine, decode_base64};
+use crate::limits::{DOMAIN_BYTES_MAX, NOTE_BYTES_MAX, NOTE_SIGNATURES_MAX, ORIGIN_BYTES_MAX, TREE_SIZE_MAX};
 use crate::signing::{LogKeys, LogSignatures, MlDsa65Signature, P384Signature, SignatureVerifier};
 
 /// The algorithm identifier from which the key ids of ECDSA P-384 checkpoint signatures are derived.
@@ -252,7 +253,7 @@ impl SignedCheckpoint {
     /// [`NoteError::Signature`] if either signature is invalid.
     pub fn verify(&self, keys: &LogKeys, verifier: &dyn SignatureVerifier) -> Result<(), NoteError> {
         let message = self.checkpoint.bytes_to_sign(self.timestamp);
-        if keys.verify(verifier, message.as_bytes(), &self.signatures) { Ok(()) } else { Err(NoteError::Signature) }
+        ensure(keys.verify(verifier, message.as_bytes(), &self.signatures), NoteError::Signature)
     }
 
     /// Parses and verifies in one step.
@@ -314,7 +315,6 @@ fn split_timestamp_and_signature(payload: &[u8]) -> Result<(UnixSeconds, &[u8]),
 
 /// Why a signed checkpoint (a C2SP note) is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum NoteError {
     #[error("not a signed note")]
     Syntax(#[from] NoteSyntaxError),
@@ -336,6 +336,105 @@ pub enum NoteError {
     Timestamps,
     #[error("a checkpoint signature does not verify")]
     Signature,
+}
+
+/// Signature type of signed-note for algorithms without an assigned number; a long identifier follows it in key ids.
+const TYPE_UNASSIGNED: u8 = 0xff;
+const LINE_START: &str = "\u{2014} ";
+
+/// First four bytes of the digest that names a key in a signature line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyHint(pub [u8; 4]);
+
+impl KeyHint {
+    /// SHA-256(name || 0x0A || 0xff || long id || public key), cut to four bytes.
+    pub fn of(name: &str, long_id: &str, public_key: &[u8]) -> Self {
+        let [a, b, c, d, ..] = sha256(&[name.as_bytes(), &[b'\n', TYPE_UNASSIGNED], long_id.as_bytes(), public_key]);
+        Self([a, b, c, d])
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SignatureLine<'a> {
+    /// Key name.
+    pub name: &'a str,
+    /// Identifies the key among those with this name.
+    pub hint: KeyHint,
+    /// What follows the hint; for checkpoints a time stamp and the signature.
+    pub payload: Vec<u8>,
+}
+
+impl SignatureLine<'_> {
+    /// The line, line feed included.
+    pub fn to_text(&self) -> String {
+        let blob = [&self.hint.0[..], &self.payload].concat();
+        format!("{LINE_START}{} {}\n", self.name, data_encoding::BASE64.encode(&blob))
+    }
+}
+
+/// A parsed but unverified signed note.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Note<'a> {
+    /// The signed text, with its last line feed.
+    pub text: &'a str,
+    /// Signature lines in order.
+    pub lines: Vec<SignatureLine<'a>>,
+}
+
+impl<'a> Note<'a> {
+    /// Splits a note into its text and signature lines.
+    pub fn parse(note: &'a str) -> Result<Self, NoteSyntaxError> {
+        ensure(note.len() <= NOTE_BYTES_MAX, NoteSyntaxError::TooLarge(note.len()))?;
+        ensure(!note.bytes().any(|b| b < b' ' && b != b'\n'), NoteSyntaxError::ControlCharacter)?;
+
+        // Find the last blank line. Signature lines are long and few, so this is cheaper than a substring search.
+        let is_blank = |at: &usize| note.get(..*at).is_some_and(|before| before.ends_with('\n'));
+        let split = note.rmatch_indices('\n').map(|(at, _)| at).find(is_blank).ok_or(NoteSyntaxError::NoSignatures)?;
+        let (text, rest) = note.split_at_checked(split).ok_or(NoteSyntaxError::NoSignatures)?;
+
+        let lines = rest.strip_prefix('\n').ok_or(NoteSyntaxError::NoSignatures)?;
+        let lines = lines.strip_suffix('\n').ok_or(NoteSyntaxError::SignatureLine)?;
+        let lines: Vec<_> = lines.split('\n').map(parse_line).collect::<Result<_, _>>()?;
+        ensure(lines.len() <= NOTE_SIGNATURES_MAX, NoteSyntaxError::TooManySignatures(lines.len()))?;
+        Ok(Self { text, lines })
+    }
+}
+
+fn parse_line(line: &str) -> Result<SignatureLine<'_>, NoteSyntaxError> {
+    let (name, blob) =
+        line.strip_prefix(LINE_START).and_then(|rest| rest.split_once(' ')).ok_or(NoteSyntaxError::SignatureLine)?;
+    if name.is_empty() || name.contains('+') || name.chars().any(char::is_whitespace) {
+        return Err(NoteSyntaxError::SignatureLine);
+    }
+
+    let blob = decode_base64(blob).ok_or(NoteSyntaxError::Base64)?;
+    let (hint, payload) = blob.split_first_chunk::<4>().ok_or(NoteSyntaxError::SignatureLine)?;
+    Ok(SignatureLine { name, hint: KeyHint(*hint), payload: payload.to_vec() })
+}
+
+/// Decodes standard padded base64 and rejects non-canonical encodings.
+pub(crate) fn decode_base64(text: &str) -> Option<Vec<u8>> {
+    data_encoding::BASE64.decode(text.as_bytes()).ok()
+}
+
+/// Why a signed note cannot be parsed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum NoteSyntaxError {
+    #[error("note of {0} bytes is over the limit")]
+    TooLarge(usize),
+    /// A control character other than line feed.
+    #[error("control character in the note")]
+    ControlCharacter,
+    /// No blank line before signatures.
+    #[error("no signatures")]
+    NoSignatures,
+    #[error("malformed signature line")]
+    SignatureLine,
+    #[error("signature is not canonical base64")]
+    Base64,
+    /// More lines than allowed.
+    #[error("too many signature lines: {0}")]
+    TooManySignatures(usize),
 }
 
 #[cfg(test)]

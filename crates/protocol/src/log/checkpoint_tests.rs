@@ -144,3 +144,29 @@ fn origins_have_one_text() {
         assert!(matches!(Origin::parse(bad), Err(OriginError(_))), "{bad}");
     }
 }
+
+#[test]
+fn a_note_comes_apart_and_back() {
+    let note = "text\n\nmore\n\n\u{2014} a.example AAAAAAE=\n\u{2014} b.example AAAAAAI=\n";
+    let parsed = Note::parse(note).unwrap();
+    assert_eq!(parsed.text, "text\n\nmore\n");
+    let lines: String = parsed.lines.iter().map(SignatureLine::to_text).collect();
+    assert_eq!(format!("{}\n{lines}", parsed.text), note);
+}
+
+#[test]
+fn every_fault_has_its_name() {
+    let check = |note: &str, expected| assert_eq!(Note::parse(note), Err(expected), "{note:?}");
+    check("text\n", NoteSyntaxError::NoSignatures);
+    check("text\n\n", NoteSyntaxError::SignatureLine);
+    check("te\txt\n\n\u{2014} a AAAAAAE=\n", NoteSyntaxError::ControlCharacter);
+    check("text\n\n\u{2014} a AAAAAAE=", NoteSyntaxError::SignatureLine);
+    check("text\n\n- a AAAAAAE=\n", NoteSyntaxError::SignatureLine);
+    check("text\n\n\u{2014} a+b AAAAAAE=\n", NoteSyntaxError::SignatureLine);
+    check("text\n\n\u{2014} a AAA=\n", NoteSyntaxError::SignatureLine);
+    check("text\n\n\u{2014} a AAAAAAF=\n", NoteSyntaxError::Base64);
+    check("text\n\n\u{2014} a AAAAAAE\n", NoteSyntaxError::Base64);
+    check(&" ".repeat(NOTE_BYTES_MAX + 1), NoteSyntaxError::TooLarge(NOTE_BYTES_MAX + 1));
+    let many = "\u{2014} a AAAAAAE=\n".repeat(NOTE_SIGNATURES_MAX + 1);
+    check(&format!("text\n\n{many}"), NoteSyntaxError::TooManySignatures(NOTE_SIGNATURES_MAX + 1));
+}

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
+use minicbor::{Decode, Decoder, Encode, Encoder, bytes, decode, encode};
 use thiserror::Error;
 
 use crate::codec::{self, CodecError};
@@ -123,7 +123,7 @@ impl<C> Encode<C> for Entry {
     fn encode<W: encode::Write>(&self, e: &mut Encoder<W>, ctx: &mut C) -> Result<(), encode::Error<W::Error>> {
         e.array(MEMBERS)?;
         self.leaf.encode(e, ctx)?;
-        minicbor::bytes::encode(&self.header, e, ctx)?;
+        bytes::encode(&self.header, e, ctx)?;
         self.opening.encode(e, ctx)
     }
 }
@@ -134,13 +134,12 @@ impl<'b, C> Decode<'b, C> for Entry {
         if d.array()? != Some(MEMBERS) {
             return Err(decode::Error::message("an entry must be an array of three items").at(at));
         }
-        Ok(Self { leaf: Leaf::decode(d, ctx)?, header: minicbor::bytes::decode(d, ctx)?, opening: d.decode_with(ctx)? })
+        Ok(Self { leaf: Leaf::decode(d, ctx)?, header: bytes::decode(d, ctx)?, opening: d.decode_with(ctx)? })
     }
 }
 
 /// Why an entry is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum EntryError {
     /// The leaf announces a header that is not there.
     #[error("envelope header is missing")]

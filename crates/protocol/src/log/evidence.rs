@@ -3,6 +3,7 @@
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
+use crate::diagnostic::ensure;
 use crate::ids::{LeafIndex, LogId, NodeHash, TreeSize};
 use crate::limits::{PROOF_HASHES_MAX, TREE_SIZE_MAX};
 use crate::log::checkpoint::{Checkpoint, NoteError, Origin, SignedCheckpoint};
@@ -137,7 +138,7 @@ impl EvidenceShare {
             prefix != old.root
         };
 
-        if contradiction { Ok(()) } else { Err(EvidenceError::Consistent) }
+        ensure(contradiction, EvidenceError::Consistent)
     }
 }
 
@@ -179,7 +180,6 @@ impl LeafPath {
 
 /// Why evidence does not prove a fork.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum EvidenceError {
     /// A note is malformed or not signed by the log.
     #[error("the evidence contains an invalid signed checkpoint")]

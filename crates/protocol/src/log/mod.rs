@@ -13,7 +13,6 @@ pub mod heads;
 pub mod key_period;
 pub mod manifest;
 pub mod merkle;
-pub mod note;
 pub mod package;
 pub mod private;
 pub mod proof_file;

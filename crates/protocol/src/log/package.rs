@@ -47,7 +47,7 @@ impl Package {
     }
 
     /// How many of these entries fit one frame, at least one.
-    pub fn fitting(entries: &[Entry]) -> usize {
+    fn fitting(entries: &[Entry]) -> usize {
         let mut remaining_bytes = FRAME_BYTES_MAX - OVERHEAD_BYTES;
         let mut count = 0;
         for entry in entries {
@@ -141,7 +141,6 @@ impl Package {
 
 /// Why a package is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum PackageError {
     /// Not canonical, or not a package.
     #[error("malformed package")]

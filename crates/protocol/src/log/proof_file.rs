@@ -7,10 +7,9 @@ use thiserror::Error;
 use crate::diagnostic::ensure;
 use crate::ids::{LeafIndex, NodeHash};
 use crate::limits::{NOTE_BYTES_MAX, PROOF_HASHES_MAX, TREE_SIZE_MAX};
-use crate::log::checkpoint::{Checkpoint, NoteError, SignedCheckpoint};
+use crate::log::checkpoint::{Checkpoint, NoteError, SignedCheckpoint, decode_base64};
 use crate::log::leaf::{Leaf, LeafError};
 use crate::log::merkle::{MerkleError, verify_inclusion};
-use crate::log::note::decode_base64;
 
 const FIRST_LINE: &str = "c2sp.org/tlog-proof@v1";
 /// Maximum size of a proof file: the note, 45 bytes per hash, the leaf and the index.
@@ -76,7 +75,6 @@ fn parse_hash_line(line: &str) -> Option<NodeHash> {
 
 /// Why a proof file is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ProofFileError {
     #[error("proof file of {0} bytes is over the limit")]
     TooLarge(usize),

@@ -6,6 +6,7 @@ use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
 use crate::ids::{
     Binding, KeyPeriod, LeafIndex, LogId, NodeHash, PolicyDigest, RosterDigest, RosterVersion, TreeSize, UnixSeconds,
 };
@@ -328,13 +329,12 @@ impl HeadsShare {
     fn validate_heads(&self, own: &LogId) -> Result<(), ShareError> {
         let ascending = self.heads.is_sorted_by(|a, b| a.log < b.log);
         let foreign = self.heads.iter().all(|head| head.log != *own);
-        if ascending && foreign && self.heads.len() <= HEADS_PER_LEAF_MAX { Ok(()) } else { Err(ShareError::Heads) }
+        ensure(ascending && foreign && self.heads.len() <= HEADS_PER_LEAF_MAX, ShareError::Heads)
     }
 }
 
 /// Why the record of a public leaf is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ShareError {
     /// The share does not decode as the leaf's kind.
     #[error("malformed {0} record")]

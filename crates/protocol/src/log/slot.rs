@@ -324,7 +324,7 @@ impl ProvenStatement {
 impl SlotShare {
     fn check_padded_count(&self) -> Result<(), SlotError> {
         let fits = self.padded_count.is_power_of_two() && self.padded_count <= SLOT_STATEMENTS_MAX as u64;
-        if fits { Ok(()) } else { Err(SlotError::PaddedCount(self.padded_count)) }
+        ensure(fits, SlotError::PaddedCount(self.padded_count))
     }
 }
 
@@ -339,7 +339,6 @@ fn derive_salt(seed: &Blinding, number: u64) -> [u8; 32] {
 
 /// Why a slot cannot be built, or a receipt is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum SlotError {
     /// Too many statements for one slot.
     #[error("{0} statements are over the limit of one time slot")]

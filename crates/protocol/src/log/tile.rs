@@ -2,9 +2,8 @@
 
 use thiserror::Error;
 
-use crate::ids::{NodeHash, TreeSize};
+use crate::ids::TreeSize;
 use crate::limits::TREE_SIZE_MAX;
-use crate::log::merkle::{NodeSource, node_hash};
 
 /// Hashes in a full tile.
 pub const TILE_WIDTH: u64 = 256;
@@ -90,42 +89,6 @@ pub fn tiles_of(size: TreeSize) -> impl Iterator<Item = (TileId, u64)> {
     })
 }
 
-/// A [`NodeSource`] that computes nodes from full and partial tiles.
-pub struct TileNodes<F> {
-    tile: F,
-}
-
-impl<F: Fn(TileId) -> Option<Vec<NodeHash>>> TileNodes<F> {
-    /// Creates a source from a function that returns the hashes of a tile.
-    pub const fn new(tile: F) -> Self {
-        Self { tile }
-    }
-}
-
-impl<F: Fn(TileId) -> Option<Vec<NodeHash>>> NodeSource for TileNodes<F> {
-    fn node(&self, level: u8, index: u64) -> Option<NodeHash> {
-        let tile_level = level / TILE_HEIGHT;
-        let height = level % TILE_HEIGHT;
-        // The node covers 2^height neighbouring hashes of one tile.
-        let first = index.checked_shl(u32::from(height)).filter(|first| first >> height == index)?;
-        let hashes = (self.tile)(TileId { level: tile_level, index: first / TILE_WIDTH })?;
-        let from = usize::try_from(first % TILE_WIDTH).ok()?;
-        hash_perfect_subtree(hashes.get(from..from + (1 << height))?)
-    }
-}
-
-/// Root over a power of two of neighbouring hashes.
-fn hash_perfect_subtree(hashes: &[NodeHash]) -> Option<NodeHash> {
-    match hashes {
-        [] => None,
-        [one] => Some(*one),
-        _ => {
-            let (left, right) = hashes.split_at_checked(hashes.len() / 2)?;
-            Some(node_hash(&hash_perfect_subtree(left)?, &hash_perfect_subtree(right)?))
-        }
-    }
-}
-
 /// An invalid tile path.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("`{0}` is not a tile path")]
@@ -134,8 +97,7 @@ pub struct TilePathError(String);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::LeafIndex;
-    use crate::log::merkle::{MemoryTree, leaf_hash, prove_consistency, prove_inclusion};
+
     use std::collections::BTreeMap;
 
     #[test]
@@ -174,26 +136,5 @@ mod tests {
         let partial: Vec<_> = tiles.iter().filter(|(_, w)| **w < 256).map(|(t, w)| (t.level, t.index, *w)).collect();
         assert_eq!(tiles.len(), 273 + 1 + 1 + 1 + 1);
         assert_eq!(partial, [(0, 273, 112), (1, 1, 17), (2, 0, 1)]);
-    }
-
-    #[test]
-    fn proofs_from_tiles_are_proofs_from_the_tree() {
-        let size = 70_000u64;
-        let tree: MemoryTree = (0..size).map(|i| leaf_hash(&i.to_be_bytes())).collect();
-        let tile = |id: TileId| {
-            let width = id.width_in(TreeSize(size));
-            (0..width).map(|i| tree.node(id.level * TILE_HEIGHT, id.index * TILE_WIDTH + i)).collect()
-        };
-        let nodes = TileNodes::new(tile);
-        for index in [0, 255, 256, 65_535, 65_536, 69_999] {
-            let a = LeafIndex(index);
-            let b = TreeSize(size);
-            assert_eq!(prove_inclusion(&nodes, a, b), prove_inclusion(&tree, a, b), "{index}");
-        }
-        for old in [1, 255, 256, 257, 65_536, 69_999, 70_000] {
-            let a = TreeSize(old);
-            let b = TreeSize(size);
-            assert_eq!(prove_consistency(&nodes, a, b), prove_consistency(&tree, a, b), "{old}");
-        }
     }
 }

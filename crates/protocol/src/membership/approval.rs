@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use super::enrolment::{CheckedEnrolment, VettingEvidence};
+use super::enrolment::{CheckedEnrolment, EnrolmentError, VettingEvidence};
 use super::roster::HubEntry;
 use super::snapshot::VerifiedRoster;
 use super::syntax::{is_name, is_reason};
@@ -137,7 +137,7 @@ impl Approval {
         ensure(body.issued.0 <= now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX), ApprovalError::FromTheFuture)?;
         body.check_fields()?;
 
-        let Some(officer) = roster.body().officers.iter().find(|officer| officer.role == body.role) else {
+        let Some(officer) = roster.body().officer(&body.role) else {
             return Err(ApprovalError::UnknownOfficer(body.role));
         };
         if !officer.keys.verify(verifier, &signing_bytes(&self.body), &self.signatures) {
@@ -218,10 +218,6 @@ pub(super) fn verify_quorum_approval(
 }
 
 impl ApprovedRequest {
-    pub fn request(&self) -> &CheckedEnrolment {
-        &self.request
-    }
-
     /// Roles of the officers who approved, ascending.
     pub fn approved_by(&self) -> &[String] {
         &self.approved_by
@@ -239,14 +235,13 @@ fn signing_bytes(body: &[u8]) -> Vec<u8> {
 
 /// Why a decision, or a set of them, does not admit a hub.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ApprovalError {
     /// Not canonical.
     #[error("approval: {0}")]
     Codec(#[from] CodecError),
     /// The request itself is invalid.
     #[error(transparent)]
-    Request(super::enrolment::EnrolmentError),
+    Request(EnrolmentError),
     /// The decision is for a different consortium.
     #[error("approval of another consortium")]
     Consortium,

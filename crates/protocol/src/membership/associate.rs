@@ -8,8 +8,7 @@ use thiserror::Error;
 
 use super::approval::{Approval, ApprovalError, verify_quorum_approval};
 use super::chain::RosterChain;
-use super::enrolment::VettingEvidence;
-use super::request_checks::check_age;
+use super::enrolment::{VettingEvidence, check_age};
 use super::roster::RosterBody;
 pub use super::roster::{Associate, AssociateRole};
 use super::rules::{RosterBodyError, check_new_encryption_key};
@@ -157,7 +156,7 @@ impl CheckedAssociate {
     pub fn check_against(&self, roster: &VerifiedRoster) -> Result<(), AssociateError> {
         let body = roster.body();
         let request = &self.request;
-        let is_officer = body.officers.iter().any(|officer| officer.role == request.name);
+        let is_officer = body.officer(&request.name).is_some();
         let known = body.associates.iter().find(|known| known.name == request.name);
         let is_other_associate =
             known.is_some_and(|known| (known.role, known.jurisdiction) != (request.role, request.jurisdiction));
@@ -208,7 +207,6 @@ impl RosterChain {
 
 /// Why an associate is not admitted.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum AssociateError {
     /// Not canonical.
     #[error("associate's request: {0}")]

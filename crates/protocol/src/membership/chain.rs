@@ -15,8 +15,9 @@ use super::digest::roster_digest;
 use super::root_handover::{CaCertificates, HandoverTerms};
 use super::roster::{RosterBody, SignedRoster};
 use super::snapshot::{RosterValidity, VerifiedRoster};
-use super::twins::{RosterConflictEvidence, SameVersionRosters};
-use super::verify::{RosterChainPosition, RosterError, verify_at_position, verify_founding};
+use super::verify::{
+    RosterChainPosition, RosterConflictEvidence, RosterError, SameVersionRosters, verify_at_position, verify_founding,
+};
 use crate::codec::{self, CodecError};
 use crate::diagnostic::ensure;
 use crate::ids::{ConsortiumId, HubId, RosterDigest, RosterVersion, UnixSeconds};
@@ -263,7 +264,7 @@ impl RosterChain {
 
         let active = current.active_hubs().count();
         let agreeing = current.active_hubs().filter(|hub| named_by.contains(&(hub.id, current.digest()))).count();
-        if agreeing * 2 > active { Ok(()) } else { Err(ChainError::NoMajority { agreeing, active }) }
+        ensure(agreeing * 2 > active, ChainError::NoMajority { agreeing, active })
     }
 
     pub fn to_file(&self) -> RosterFile {
@@ -392,7 +393,6 @@ impl RosterFile {
 
 /// Why a chain is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ChainError {
     /// Not canonical.
     #[error("roster file: {0}")]
@@ -440,7 +440,7 @@ impl RosterConflictEvidence {
         let first = chain.verify_candidate(&self.first, now, verifier)?;
         let second = chain.verify_candidate(&self.second, now, verifier)?;
         let are_twins = first.version() == second.version() && first.digest() < second.digest();
-        if are_twins { Ok(()) } else { Err(RosterError::Predecessor) }
+        ensure(are_twins, RosterError::Predecessor)
     }
 }
 

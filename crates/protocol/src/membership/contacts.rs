@@ -205,7 +205,6 @@ impl fmt::Debug for Contact {
 
 /// Why contacts are rejected. Errors omit the values, which are personal data.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ContactError {
     /// Not canonical.
     #[error("contacts: {0}")]

@@ -1,10 +1,10 @@
-//! Enrolment: a hub's request with its proofs of possession (`protocol-spec/05-membership.md` section 6).
+//! Enrolment: a hub's request, and the checks of its lifetime of 14 days and its proofs of possession, which all other
+//! membership requests share (`protocol-spec/05-membership.md` section 6).
 
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
 use super::digest::p384_spki_digest;
-use super::request_checks::{self, RequestAgeError, require_all_keys_proven};
 use super::roster::{EncryptionKeyEntry, Endpoint, HubEntry, HubStatus, LogEntry, PqCustody};
 use super::rules::{RosterBodyError, check_new_keys, check_newcomer};
 use super::snapshot::VerifiedRoster;
@@ -14,13 +14,13 @@ use crate::diagnostic::ensure;
 use crate::domain;
 use crate::ids::{ConsortiumId, Country, HubId, LogId, UnixSeconds};
 use crate::limits::{
-    CERTIFICATE_BYTES_MAX, ENDPOINTS_PER_HUB_MAX, ENROLMENT_BYTES_MAX, EVIDENCE_MAX, KEYS_PER_HUB_MAX,
+    CERTIFICATE_BYTES_MAX, CLOCK_SKEW_SECONDS_MAX, ENDPOINTS_PER_HUB_MAX, ENROLMENT_BYTES_MAX, ENROLMENT_SECONDS_MAX,
+    EVIDENCE_MAX, KEYS_PER_HUB_MAX,
 };
 use crate::log::key_period::LogKeyPeriod;
 use crate::log::manifest::LogManifest;
-use crate::signing::LogKeys;
 use crate::signing::{
-    EncryptionPublicKey, LogSignatures, MlDsa65PublicKey, MlDsa65Signature, P384PublicKey, P384Signature,
+    EncryptionPublicKey, LogKeys, LogSignatures, MlDsa65PublicKey, MlDsa65Signature, P384PublicKey, P384Signature,
     SignatureVerifier,
 };
 
@@ -310,13 +310,6 @@ fn request_digest(body: &[u8]) -> [u8; 32] {
     domain::ENROLMENT.digest(&[body])
 }
 
-fn check_age(created: UnixSeconds, now: UnixSeconds) -> Result<(), EnrolmentError> {
-    request_checks::check_age(created, now).map_err(|error| match error {
-        RequestAgeError::Expired => EnrolmentError::Expired,
-        RequestAgeError::FromTheFuture => EnrolmentError::FromTheFuture,
-    })
-}
-
 /// The log must be this hub's, under this domain, and not start later than the request.
 fn decode_and_check_manifest(body: &EnrolmentBody) -> Result<Canonical<LogManifest>, EnrolmentError> {
     let manifest = LogManifest::decode(&body.log_manifest)?;
@@ -350,7 +343,6 @@ fn check_request_limits_and_rules(body: &EnrolmentBody) -> Result<(), EnrolmentE
 
 /// Why a request is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum EnrolmentError {
     /// Not canonical.
     #[error("enrolment request: {0}")]
@@ -391,4 +383,18 @@ pub enum EnrolmentError {
     /// An id, name or key in the request is already in the roster.
     #[error("the request's {0} is in the roster already")]
     Taken(&'static str),
+}
+
+pub(super) fn check_age(created: UnixSeconds, now: UnixSeconds) -> Result<(), EnrolmentError> {
+    ensure(created.0 <= now.0.saturating_add(CLOCK_SKEW_SECONDS_MAX), EnrolmentError::FromTheFuture)?;
+    ensure(now.0.saturating_sub(created.0) < ENROLMENT_SECONDS_MAX, EnrolmentError::Expired)?;
+    Ok(())
+}
+
+/// Fails with the name of the first key whose possession is not proven.
+pub(super) fn require_all_keys_proven(proofs: &[(&'static str, bool)]) -> Result<(), &'static str> {
+    for &(key_name, is_proven) in proofs {
+        ensure(is_proven, key_name)?;
+    }
+    Ok(())
 }

@@ -8,10 +8,9 @@ use std::str::FromStr;
 
 use minicbor::{Decode, Encode};
 
-use super::endpoint::EndpointError;
 use super::root_handover::RootHandover;
 use super::roster::Endpoint;
-use super::syntax::{is_host, is_role};
+use super::syntax::{EndpointError, is_host, is_role};
 use crate::codec::{self, CodecError};
 use crate::ids::{GroupId, HubId, UnixSeconds};
 use crate::limits::{GROUPS_MAX, HUBS_MAX, ROSTER_BYTES_MAX};

@@ -64,7 +64,7 @@ pub fn plan_stanzas(
     at: UnixSeconds,
 ) -> Result<Vec<StanzaPlan>, GroupDocumentError> {
     // Every member of the group must be a current hub that meets the group's requirements.
-    let current_hubs: Vec<&HubEntry> = body.hubs.iter().filter(|hub| hub.status.in_standing()).collect();
+    let current_hubs: Vec<&HubEntry> = body.member_hubs().collect();
     for member in &document.members {
         if !current_hubs.iter().any(|hub| hub.id == *member) {
             return Err(GroupDocumentError::UnknownMember(*member));
@@ -226,7 +226,6 @@ impl<'a> SealedDocument<'a> {
 
 /// Why a group document is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum GroupDocumentError {
     /// Lengths of the encrypted form do not fit.
     #[error("encrypted group document has the wrong layout")]

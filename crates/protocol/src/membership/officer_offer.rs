@@ -5,7 +5,7 @@
 use minicbor::{Decode, Encode};
 use thiserror::Error;
 
-use super::request_checks::check_age;
+use super::enrolment::check_age;
 use super::roster::Officer;
 use super::syntax::is_role;
 use crate::codec::{self, CodecError};
@@ -95,7 +95,6 @@ impl OfficerOffer {
 
 /// Why an offer is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum OfferError {
     /// Not canonical.
     #[error("officer's offer: {0}")]

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use minicbor::{Decode, Encode};
+use minicbor::{Decode, Encode, decode, encode};
 
 use super::welcome::WelcomeBundle;
 use crate::codec::{self, CodecError};
@@ -140,22 +140,22 @@ impl FromIterator<PacketPart> for Packet {
 }
 
 impl<C> Encode<C> for Packet {
-    fn encode<W: minicbor::encode::Write>(
+    fn encode<W: encode::Write>(
         &self,
         encoder: &mut minicbor::Encoder<W>,
         context: &mut C,
-    ) -> Result<(), minicbor::encode::Error<W::Error>> {
+    ) -> Result<(), encode::Error<W::Error>> {
         encoder.array(2)?.str(FORMAT)?.encode_with(&self.parts, context)?.ok()
     }
 }
 
 impl<'b, C> Decode<'b, C> for Packet {
-    fn decode(decoder: &mut minicbor::Decoder<'b>, context: &mut C) -> Result<Self, minicbor::decode::Error> {
+    fn decode(decoder: &mut minicbor::Decoder<'b>, context: &mut C) -> Result<Self, decode::Error> {
         if decoder.array()? != Some(2) || decoder.str()? != FORMAT {
-            return Err(minicbor::decode::Error::message("not a packet"));
+            return Err(decode::Error::message("not a packet"));
         }
         let count = decoder.array()?.filter(|count| *count <= PACKET_PARTS_MAX as u64);
-        let count = count.ok_or_else(|| minicbor::decode::Error::message("too many parts in the packet"))?;
+        let count = count.ok_or_else(|| decode::Error::message("too many parts in the packet"))?;
         (0..count).map(|_| decoder.decode_with::<C, PacketPart>(context)).collect()
     }
 }

@@ -7,9 +7,8 @@ use thiserror::Error;
 
 use super::chain::RosterChain;
 use super::digest::p384_spki_digest;
-use super::enrolment::{PossessionProofs, possession_bytes};
+use super::enrolment::{PossessionProofs, check_age, possession_bytes};
 use super::renewal::{NextLogKeys, RenewalError, check_log_accepts_new_keys, check_new_encryption_periods};
-use super::request_checks::check_age;
 use super::roster::{EncryptionKeyEntry, HubEntry, PqCustody};
 use super::rules::{RosterBodyError, check_body};
 use super::snapshot::VerifiedRoster;
@@ -280,7 +279,6 @@ impl CheckedRecovery {
 
 /// Why a recovery request is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum RecoveryRequestError {
     /// Not canonical.
     #[error("recovery request: {0}")]

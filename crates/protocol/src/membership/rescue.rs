@@ -79,7 +79,7 @@ impl RootEndorsement {
 
         let key = p384_key_of_pinned(&self.root_certificate).ok_or(RescueError::RootCertificate)?;
         let message = rescue_signing_bytes(&before.consortium(), version, digest);
-        if verifier.verify_p384(&key, &message, &self.signature) { Ok(()) } else { Err(RescueError::RootSignature) }
+        ensure(verifier.verify_p384(&key, &message, &self.signature), RescueError::RootSignature)
     }
 }
 
@@ -134,7 +134,6 @@ impl ProvenLeaf {
 
 /// Why a rescue roster (one issued without a quorum of the previous officers) is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum RescueError {
     #[error("the founding roster (version 0) cannot be a rescue roster")]
     NothingToRescue,

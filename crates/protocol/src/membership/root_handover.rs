@@ -110,7 +110,6 @@ pub fn check_root_change(
 
 /// Why a change of the root is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum RootHandoverError {
     #[error("the roster changes the root certificate without a handover signed by the old root")]
     Missing,

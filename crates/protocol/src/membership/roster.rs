@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use minicbor::{Decode, Encode};
 
 use crate::ids::{
-    ConsortiumId, Country, GroupId, HubId, LogId, PolicyDigest, RosterDigest, RosterVersion, SpkiDigest, UnixSeconds,
+    ConsortiumId, Country, GroupId, HubId, KeyPeriod, LogId, PolicyDigest, RosterDigest, RosterVersion, SpkiDigest,
+    UnixSeconds,
 };
 use crate::log::key_period::LogKeyPeriod;
 use crate::log::record::Opening;
@@ -71,6 +72,23 @@ pub struct RosterBody {
     /// Members without a log, in ascending name.
     #[cbor(n(16), skip_if = "Vec::is_empty")]
     pub associates: Vec<Associate>,
+}
+
+impl RosterBody {
+    /// Looks up a hub by id, regardless of its status.
+    pub fn hub(&self, id: &HubId) -> Option<&HubEntry> {
+        self.hubs.iter().find(|hub| hub.id == *id)
+    }
+
+    /// The hubs that are members, suspended or not.
+    pub fn member_hubs(&self) -> impl Iterator<Item = &HubEntry> {
+        self.hubs.iter().filter(|hub| hub.status.in_standing())
+    }
+
+    /// Looks up an officer by role.
+    pub fn officer(&self, role: &str) -> Option<&Officer> {
+        self.officers.iter().find(|officer| officer.role == role)
+    }
 }
 
 /// The wire version of all that this build releases. It has seed trees, compressed views and patches.
@@ -204,7 +222,7 @@ pub struct LogEntry {
 pub struct EncryptionKeyEntry {
     /// Number of the period.
     #[n(0)]
-    pub period: crate::ids::KeyPeriod,
+    pub period: KeyPeriod,
     /// First moment of use.
     #[n(1)]
     pub active_from: UnixSeconds,

@@ -9,7 +9,7 @@ use super::group::document_len;
 use super::roster::{Associate, HubEntry, HubStatus, LogEntry, RosterBody};
 use super::syntax::{exception_country, is_domain, is_host, is_name, is_role};
 use crate::diagnostic::ensure;
-use crate::ids::{Country, HubId, SpkiDigest};
+use crate::ids::{Country, GroupId, HubId, LogId, SpkiDigest};
 use crate::limits::{
     ASSOCIATES_MAX, ENDPOINTS_PER_HUB_MAX, EXCEPTIONS_MAX, GROUPS_MAX, HUBS_MAX, KEYS_PER_HUB_MAX, OFFICERS_MAX,
     ROLES_PER_HUB_MAX, ROSTER_LIFETIME_SECONDS_MAX,
@@ -63,7 +63,7 @@ pub fn check_new_encryption_key(body: &RosterBody, key: &EncryptionPublicKey) ->
 
 /// The number of stanzas in each group document: one per active or suspended hub, and one per officer.
 pub fn stanza_count(body: &RosterBody) -> usize {
-    body.hubs.iter().filter(|hub| hub.status.in_standing()).count() + body.officers.len()
+    body.member_hubs().count() + body.officers.len()
 }
 
 impl HubStatus {
@@ -125,7 +125,7 @@ fn check_officers(body: &RosterBody) -> Result<(), RosterBodyError> {
     }
 
     let distinct: BTreeSet<_> = body.officers.iter().map(|officer| &officer.keys.ml_dsa_87).collect();
-    if distinct.len() == officers { Ok(()) } else { Err(RosterBodyError::Reused("officer key")) }
+    ensure(distinct.len() == officers, RosterBodyError::Reused("officer key"))
 }
 
 fn check_hub(hub: &HubEntry) -> Result<(), RosterBodyError> {
@@ -179,7 +179,7 @@ struct SeenKeys<'a> {
     spki: BTreeSet<SpkiDigest>,
     ml_dsa_65: BTreeSet<&'a MlDsa65PublicKey>,
     encryption: BTreeSet<&'a EncryptionPublicKey>,
-    log_ids: BTreeSet<crate::ids::LogId>,
+    log_ids: BTreeSet<LogId>,
     origins: BTreeSet<&'a str>,
 }
 
@@ -229,12 +229,12 @@ impl<'a> SeenKeys<'a> {
 }
 
 fn check_not_reused(inserted: bool, what: &'static str) -> Result<(), RosterBodyError> {
-    if inserted { Ok(()) } else { Err(RosterBodyError::Reused(what)) }
+    ensure(inserted, RosterBodyError::Reused(what))
 }
 
 fn check_domains_unique(body: &RosterBody) -> Result<(), RosterBodyError> {
     let mut domains = BTreeSet::new();
-    let mut in_standing = body.hubs.iter().filter(|hub| hub.status.in_standing());
+    let mut in_standing = body.member_hubs();
     in_standing.try_for_each(|hub| check_not_reused(domains.insert(&hub.domain), "domain"))
 }
 
@@ -261,7 +261,7 @@ fn check_associates(body: &RosterBody) -> Result<(), RosterBodyError> {
     check_ascending(body.associates.iter().map(|associate| &associate.name), "associates")?;
     for Associate { name, .. } in &body.associates {
         check_syntax("associate", name, is_role)?;
-        if body.officers.iter().any(|officer| officer.role == *name) {
+        if body.officer(name).is_some() {
             return Err(RosterBodyError::Reused("name of an officer or associate"));
         }
     }
@@ -295,12 +295,11 @@ fn check_syntax(what: &'static str, value: &str, is_valid: fn(&str) -> bool) -> 
 }
 
 fn check_ascending<T: Ord>(items: impl Iterator<Item = T>, what: &'static str) -> Result<(), RosterBodyError> {
-    if items.is_sorted_by(|a, b| a < b) { Ok(()) } else { Err(RosterBodyError::Order(what)) }
+    ensure(items.is_sorted_by(|a, b| a < b), RosterBodyError::Order(what))
 }
 
 /// Why a roster body is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum RosterBodyError {
     /// A text is not of its required form.
     #[error("invalid {what} `{value}`")]
@@ -367,7 +366,7 @@ pub enum RosterBodyError {
     /// A group document of the wrong size, or version 0.
     #[error("document of group {group} has {len} bytes, not {expected}, or its version is 0")]
     GroupDocument {
-        group: crate::ids::GroupId,
+        group: GroupId,
         /// Bytes received.
         len: usize,
         /// The length implied by the number of hubs and officers.

@@ -6,9 +6,7 @@ use thiserror::Error;
 
 use super::extensions::RosterExtensions;
 use super::roster::{EncryptionKeyEntry, GroupEntry, HubEntry, HubStatus, LogEntry, RosterBody, SignedRoster};
-use crate::ids::{
-    ConsortiumId, Country, GroupId, HubId, KeyPeriod, LogId, RosterDigest, RosterVersion, SpkiDigest, UnixSeconds,
-};
+use crate::ids::{ConsortiumId, Country, GroupId, HubId, LogId, RosterDigest, RosterVersion, SpkiDigest, UnixSeconds};
 use crate::limits::{KEYS_PER_HUB_MAX, ROSTER_GRACE_SECONDS};
 use crate::log::key_period::LogKeyPeriod;
 use crate::signing::LogKeys;
@@ -42,7 +40,6 @@ pub enum RosterValidity {
 
 /// What an operator or officer should know about a valid roster.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum RosterWarning {
     /// Fewer than three countries.
     #[error("active hubs of only {0} countries; a Cross-Border Cyber Hub has at least 3")]
@@ -194,10 +191,6 @@ impl VerifiedRoster {
         self.hub_by_domain(text).ok_or_else(unknown)
     }
 
-    pub fn encryption_key(&self, hub: &HubId, period: KeyPeriod) -> Option<&EncryptionKeyEntry> {
-        self.hub(hub)?.encryption_keys.iter().find(|key| key.period == period)
-    }
-
     /// Encryption key of a hub in force at a moment.
     pub fn encryption_key_at(&self, hub: &HubId, at: UnixSeconds) -> Option<&EncryptionKeyEntry> {
         self.hub(hub)?.encryption_key_at(at)
@@ -305,7 +298,6 @@ impl HubEntry {
 
 /// Why a name does not identify exactly one hub.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum FindHubError {
     /// No such hub.
     #[error("no hub `{0}` in the roster")]

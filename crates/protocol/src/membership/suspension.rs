@@ -149,7 +149,7 @@ impl SignedSuspension {
         roster: &VerifiedRoster,
         verifier: &dyn SignatureVerifier,
     ) -> Result<(), SuspensionError> {
-        let officer = roster.body().officers.iter().find(|officer| officer.role == body.role);
+        let officer = roster.body().officer(&body.role);
         let officer = officer.ok_or_else(|| SuspensionError::UnknownOfficer(body.role.clone()))?;
         if officer.keys.verify(verifier, &signing_bytes(&self.body), &self.signatures) {
             Ok(())
@@ -262,7 +262,6 @@ fn signing_bytes(body: &[u8]) -> Vec<u8> {
 
 /// Why a suspension is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum SuspensionError {
     /// Not canonical.
     #[error("suspension: {0}")]

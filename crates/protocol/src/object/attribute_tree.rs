@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
-use std::{panic, thread};
+use std::{fmt, panic, thread};
 
 use super::tree_leaf::{SubtreeNode, Subtrees, padding_hash, split_into_subtrees};
 use crate::ids::{NodeHash, ObjectRoot};
@@ -262,8 +262,8 @@ fn append_padding_hashes(leaves: Range<u64>, salts: &mut Salts, hasher: &mut Lea
     }
 }
 
-impl std::fmt::Debug for AttributeTree<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Debug for AttributeTree<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "AttributeTree({}, {} units, {} leaves)", self.root, self.units.len(), self.padded_count())
     }
 }

@@ -160,7 +160,7 @@ fn check_unit(unit: &Unit) -> Result<(), ObjectError> {
     if let Some(deep) = unit.attributes.iter().find(|attribute| attribute.path.len() > PATH_STEPS_MAX) {
         return Err(ObjectError::PathTooDeep { steps: deep.path.len() });
     }
-    if coarser::are_generalised_values_valid(unit, ValueNeeded::Yes) { Ok(()) } else { Err(ObjectError::CoarserForm) }
+    ensure(coarser::are_generalised_values_valid(unit, ValueNeeded::Yes), ObjectError::CoarserForm)
 }
 
 /// Rejects duplicate attribute paths. Compares hashes first, to avoid holding millions of paths in memory.
@@ -228,7 +228,6 @@ fn place_regions(regions: &mut [MarkingRegion]) -> u64 {
 
 /// Why no attribute tree can be built for an object.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ObjectError {
     /// More attributes than the limit.
     #[error("object has {leaves} attributes and units where at most {ATTRIBUTES_MAX} are allowed")]

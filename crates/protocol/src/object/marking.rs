@@ -9,6 +9,7 @@ mod tests;
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt;
 use std::ops::{Deref, Not};
 use std::sync::Arc;
 
@@ -314,7 +315,6 @@ fn intersect<T: Ord + Clone>(a: &Option<BTreeSet<T>>, b: &Option<BTreeSet<T>>) -
 
 /// A marking beyond its limits.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum MarkingError {
     #[error("marking field `{field}` has {len} members where at most {MARKING_LIST_MAX} are allowed")]
     TooMany {
@@ -380,8 +380,8 @@ impl Tlp {
     }
 }
 
-impl std::fmt::Display for Tlp {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Display for Tlp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.label())
     }
 }
@@ -419,8 +419,8 @@ impl Pap {
     }
 }
 
-impl std::fmt::Display for Pap {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Display for Pap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.label())
     }
 }

@@ -7,7 +7,6 @@
 pub mod attribute_tree;
 pub mod coarser;
 pub mod cti;
-pub mod diff;
 pub mod layout;
 pub mod marking;
 pub mod patch;

@@ -1,11 +1,10 @@
-//! Patches: payloads that build a view from an earlier one (`protocol-spec/24-patches.md`).
+//! Patches: payloads that build a view from an earlier one, and the comparison of units in linear time that finds them
+//! (`protocol-spec/24-patches.md`).
 //!
 //! A patch works on encoded payloads and proves nothing. Its result is verified like any other payload.
 
-#[cfg(test)]
-mod tests;
-
 use std::collections::{HashMap, HashSet};
+use std::hash::Hash;
 use std::ops::Range;
 
 use minicbor::bytes::ByteVec;
@@ -16,7 +15,6 @@ use crate::codec::{self, CodecError};
 use crate::hash::sha256;
 use crate::ids::{LeafIndex, ObjectVersion};
 use crate::limits::OBJECT_BYTES_MAX;
-use crate::object::diff::{Step, diff};
 use crate::object::marking::Marking;
 use crate::object::view::wire::{MARKINGS, UNITS};
 
@@ -336,3 +334,58 @@ impl<'p> EncodedUnit<'p> {
         out.extend_from_slice(self.after);
     }
 }
+
+/// A part of the new sequence. Its range is never empty.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The items at these positions of the base.
+    Copy(Range<usize>),
+    /// The items at these positions of the new sequence, which the base lacks.
+    Insert(Range<usize>),
+}
+
+/// The steps that, in order, give `new`. Items that have moved are copied too, but no position of the base twice.
+pub fn diff<K: Hash + Eq>(base: impl IntoIterator<Item = K>, new: impl IntoIterator<Item = K>) -> Vec<Step> {
+    let mut unused = UnusedPositions::new(Vec::from_iter(base));
+
+    let mut steps = Vec::new();
+    for (position, key) in new.into_iter().enumerate() {
+        // Extend the last step where possible, so that a run of items takes one step.
+        match (unused.take_first(&key), steps.last_mut()) {
+            (Some(found), Some(Step::Copy(range))) if range.end == found => range.end += 1,
+            (Some(found), _) => steps.push(Step::Copy(found..found + 1)),
+            (None, Some(Step::Insert(range))) => range.end += 1,
+            (None, _) => steps.push(Step::Insert(position..position + 1)),
+        }
+    }
+    steps
+}
+
+/// The positions of the base that are not copied yet. Those of equal items form a linked list.
+struct UnusedPositions<K> {
+    /// The head of each item's list.
+    first: HashMap<K, Option<usize>>,
+    /// For each position, the next one with an equal item.
+    next_equal: Vec<Option<usize>>,
+}
+
+impl<K: Hash + Eq> UnusedPositions<K> {
+    fn new(base: Vec<K>) -> Self {
+        let mut next_equal = vec![None; base.len()];
+        let mut first = HashMap::with_capacity(base.len());
+        for (position, (key, next)) in base.into_iter().zip(&mut next_equal).enumerate().rev() {
+            *next = first.insert(key, Some(position)).flatten();
+        }
+        Self { first, next_equal }
+    }
+
+    fn take_first(&mut self, key: &K) -> Option<usize> {
+        let first = self.first.get_mut(key)?;
+        let position = (*first)?;
+        *first = self.next_equal.get(position).copied().flatten();
+        Some(position)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -126,7 +126,6 @@ impl PublishShare {
 
 /// Why the share of a PUBLISH record is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum PublishShareError {
     /// Not canonical, or of another shape.
     #[error("cannot decode the PUBLISH record")]

@@ -1,5 +1,6 @@
 //! A unit, the part of an object that has its own marking, with its attributes and their paths.
 
+use minicbor::data::Type;
 use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 use smol_str::SmolStr;
 
@@ -71,12 +72,12 @@ impl<'b, C> Decode<'b, C> for PathStep {
         let at = d.position();
         let refused = |what| Err(decode::Error::message(what).at(at));
         match d.datatype()? {
-            minicbor::data::Type::String => Ok(Self::Key(d.str()?.into())),
-            minicbor::data::Type::Bytes => match d.bytes()?.try_into() {
+            Type::String => Ok(Self::Key(d.str()?.into())),
+            Type::Bytes => match d.bytes()?.try_into() {
                 Ok(uuid) => Ok(Self::Uuid(uuid)),
                 Err(_) => refused("a UUID in an attribute path must have 16 bytes"),
             },
-            minicbor::data::Type::Array => match (d.array()?, d.u8()?) {
+            Type::Array => match (d.array()?, d.u8()?) {
                 (Some(2), STEP_TAG) => Ok(Self::Tag(d.str()?.into())),
                 (Some(2), STEP_ORDINAL) => Ok(Self::Ordinal(d.u32()?)),
                 (Some(2), STEP_COARSER) => Ok(Self::Coarser(d.decode()?)),

@@ -202,7 +202,6 @@ fn check_inline_envelopes(
 
 /// Why an announcement is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum AnnouncementError {
     /// Not canonical, or not an announcement.
     #[error(transparent)]

@@ -145,7 +145,6 @@ pub struct UnverifiedNote {
 
 /// Why a signed checkpoint is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum NoteVerifyError {
     /// Not a checkpoint note of this log.
     #[error(transparent)]

@@ -2,13 +2,12 @@
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{Binding, ConsortiumId, LogId, NodeHash, PolicyDigest, TreeSize, UnixSeconds};
-use cresset_protocol::log::checkpoint::{Checkpoint, LONG_ID_ML_DSA_65, LONG_ID_P384, Origin};
+use cresset_protocol::log::checkpoint::{Checkpoint, KeyHint, LONG_ID_ML_DSA_65, LONG_ID_P384, Origin};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::heads::{HeadsTable, LogHead};
 use cresset_protocol::log::kinds::{KIND_RULES, KindTag};
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_protocol::log::merkle::Frontier;
-use cresset_protocol::log::note::KeyHint;
 use cresset_protocol::log::public::PolicyShare;
 use cresset_protocol::log::record::{Blinding, Opening, empty_audit};
 use cresset_protocol::suite::Suite;

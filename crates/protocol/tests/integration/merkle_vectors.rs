@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 
 use cresset_protocol::ids::{LeafIndex, NodeHash, TreeSize};
 use cresset_protocol::log::merkle::{
-    MemoryTree, MerkleError, covering_subtrees, is_subtree, leaf_hash, prove_subtree_consistency,
-    prove_subtree_inclusion, subtree_hash, verify_consistency, verify_inclusion, verify_subtree_consistency,
-    verify_subtree_inclusion,
+    MemoryTree, MerkleError, is_subtree, leaf_hash, prove_subtree_consistency, prove_subtree_inclusion, subtree_hash,
+    verify_consistency, verify_inclusion, verify_subtree_consistency, verify_subtree_inclusion,
 };
 use cresset_test_support::find_test_data as test_data;
 use data_encoding::{BASE64, HEXLOWER};
@@ -139,20 +138,13 @@ fn mtc_accumulated_hashes() {
             consistency.update(format!("[{start}, {end}) {n}{words}\n"));
         }
     }
-    let mut covering = Sha256::new();
-    for end in 0..=MTC_SIZE {
-        for start in 0..=end {
-            let (left, right) = covering_subtrees(start, end);
-            covering.update(format!("[{}, {}) [{}, {})\n", left.start, left.end, right.start, right.end));
-        }
-    }
+
     let check = |name: &str, hash: Sha256, expected: &str| {
         assert_eq!(HEXLOWER.encode(&hash.finalize()), expected, "{name}");
     };
     check("hashes", hashes, "b82806ad4265bb151c1119c0f4db437bb4d1a1f887b3a7fba1cd4ebf552e3e81");
     check("inclusion", inclusion, "ac2a8f989e44d99e399db448050ff5f19757df53cfb716aa81015d3955d8163f");
     check("consistency", consistency, "10fa99b37bf9bf9ffa26b412fbd98bd75363256d0b75d61bc4538b9c9c5a0a74");
-    check("covering", covering, "7fd9c8b926e9d2b5cf831560e8ce295a5ef97ad5c5ede4ea0dea28a8c8fc8bb0");
 }
 
 /// One vector. Some use placeholder hashes that are not 32 bytes: our types refuse those (`strict`), which settles the

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::erasure::segments;
+use crate::erasure::{KEK, segments};
 use crate::error::{Result, StoreError};
 use crate::files::{
     copy_synced, create_private_folder, list_entries, read_checksummed, read_if_present, sync_folder,
@@ -63,9 +63,9 @@ fn read_if_intact(path: &Path) -> Result<Option<Vec<u8>>> {
 
 /// Lists copies of the data keys that the named backup does not use. Keys erased later are not removed from them.
 pub fn other_key_copies(directory: &Path, backup: &str) -> Result<Vec<PathBuf>> {
-    let reference = read_key_backup_reference(&directory.join(backup).join("erase"))?.unwrap_or_default();
+    let name = read_key_copy_name(directory, backup)?.unwrap_or_default();
     let mut copies = list_shared_key_backups(directory)?;
-    copies.remove(reference.lines().next().unwrap_or_default());
+    copies.remove(&name);
     Ok(copies.into_values().collect())
 }
 
@@ -127,7 +127,7 @@ fn copy_segments_and_list_faulty(segment_paths: BTreeMap<u64, PathBuf>, staged: 
 /// Replaces faulty segments in `staged` with those in `live`, if both have the same key-encryption key: a damaged key would otherwise
 /// look like one that `live` has lost. Returns the files that are still faulty.
 pub(super) fn replace_faulty_segments(live: &Path, staged: &Path, faulty: &[PathBuf]) -> Result<Vec<PathBuf>> {
-    let read_kek = |keys: &Path| read_if_present(&keys.join(crate::erasure::KEK));
+    let read_kek = |keys: &Path| read_if_present(&keys.join(KEK));
     if read_kek(live)? != read_kek(staged)? {
         return Ok(faulty.to_vec());
     }
@@ -145,7 +145,7 @@ pub(super) fn replace_faulty_segments(live: &Path, staged: &Path, faulty: &[Path
 
 /// Whether the data keys in `live` make those in `staged` unnecessary.
 pub(super) fn live_keys_supersede_staged(live: &Path, staged: &Path) -> Result<bool> {
-    Ok(live.join(crate::erasure::KEK).is_file() && do_segments_supersede(live, staged, read_if_present)?)
+    Ok(live.join(KEK).is_file() && do_segments_supersede(live, staged, read_if_present)?)
 }
 
 /// Copies the key-encryption key and the segments of `erase/`.
@@ -155,8 +155,8 @@ pub(super) fn copy_kek_and_segments(from: &Path, to: &Path) -> Result<()> {
         // Not synced: the hub waits for this copy, and it is deleted after the backup.
         fs::copy(&path, segments::path(to, number)).map_err(StoreError::from_io(to))?;
     }
-    let kek = from.join(crate::erasure::KEK);
-    if kek.is_file() { copy_synced(&kek, &to.join(crate::erasure::KEK)) } else { Ok(()) }
+    let kek = from.join(KEK);
+    if kek.is_file() { copy_synced(&kek, &to.join(KEK)) } else { Ok(()) }
 }
 
 fn do_segments_supersede(

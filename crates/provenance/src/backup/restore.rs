@@ -30,7 +30,6 @@ const FOLDERS: [&str; 8] =
 
 /// Why a backup is not restored.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum RestoreError {
     /// No backup with a valid manifest was found.
     #[error("there is no complete backup in `{}`", directory.display())]

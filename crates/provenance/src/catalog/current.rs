@@ -6,10 +6,8 @@ use super::VersionFilter;
 use crate::catalog::Catalog;
 use crate::db::{Row, decode_row};
 use crate::error::Result;
-use crate::record::ObjectRef;
-use crate::record::{ObjectRecord, ObjectStatus};
-use crate::schema::Key;
-use crate::schema::{Cf, range_end};
+use crate::record::{ObjectRecord, ObjectRef, ObjectStatus};
+use crate::schema::{Cf, Key, range_end};
 
 /// Number of records per object that [`Catalog::currents`] reads in its batch, oldest first.
 const VERSIONS_AT_ONCE: usize = 8;

@@ -1,6 +1,8 @@
 //! The catalog entry of one stored version: its index terms, and its title and summary encrypted under its data key.
 
 use cresset_protocol::codec;
+use std::mem;
+
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 use zeroize::Zeroizing;
@@ -100,7 +102,7 @@ impl CatalogEntry {
 
     /// Moves the terms of a large object out, for its term table.
     fn take_unit_terms(&mut self) -> Option<UnitTerms> {
-        let mut taken = std::mem::take(&mut self.unit_terms);
+        let mut taken = mem::take(&mut self.unit_terms);
         if self.has_overflowed
             || taken.units < TABLE_UNITS_MIN
             || taken.pairs.len() + self.object_terms.len() > UNIT_TERMS_MAX
@@ -138,7 +140,7 @@ impl CatalogEntry {
             revision: Some(REVISION),
             unit_terms,
         };
-        (entry, std::mem::take(&mut *self.summary).into())
+        (entry, mem::take(&mut *self.summary).into())
     }
 }
 
@@ -164,8 +166,8 @@ impl VersionDetails {
 
     /// Moves the plaintext out of a record.
     pub(crate) fn take_from_record(record: &mut ObjectRecord) -> Self {
-        let title = std::mem::take(&mut record.title);
-        let observables = std::mem::take(&mut record.observables);
+        let title = mem::take(&mut record.title);
+        let observables = mem::take(&mut record.observables);
         Self { title, observables, summary: None }
     }
 }

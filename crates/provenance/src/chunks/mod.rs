@@ -4,7 +4,6 @@
 //! encrypted under its data key, lists ranges of its own and earlier segments, and holds the keys of exactly those units.
 //! Destroying the data key therefore erases every unit that no other version has, and nothing has to be copied.
 
-mod manifest;
 mod reader;
 mod segment;
 mod writer;
@@ -12,7 +11,7 @@ mod writer;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use self::manifest::{ChunkId, ChunkLayout, FRONT_BYTES_MAX, parse_front, write_front};
 pub use self::reader::{BaseUnits, ChunkedView};
 pub use self::writer::element_path;
+pub use segment::{ChunkId, ChunkLayout, FRONT_BYTES_MAX, parse_front, write_front};
 pub(crate) use writer::{UNITS_MIN, ViewSurvey};

@@ -12,8 +12,9 @@ use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::object::view::parts::{UnitDecoder, ViewProof, join};
 use zeroize::Zeroizing;
 
-use super::manifest::{ChunkId, ChunkLayout, Location, Manifest, UnitRange, parse_front};
-use super::segment::{UnitRecord, payload_lost_error};
+use super::segment::{
+    ChunkId, ChunkLayout, Location, Manifest, UnitRange, UnitRecord, parse_front, payload_lost_error,
+};
 use crate::db::{ChunkedId, Db, PIECE_BYTES};
 use crate::erasure::PieceCipher;
 use crate::error::{Result, StoreError};

@@ -6,21 +6,23 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
+use std::mem;
 use std::sync::Arc;
 
 use cresset_protocol::codec;
 use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
-use cresset_protocol::object::diff::{Step, diff};
+use cresset_protocol::object::patch::{Step, diff};
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::ReadError;
 use cresset_protocol::object::view::parts::{ViewProof, split};
 use zeroize::Zeroizing;
 
-use super::manifest::{FRONT_BYTES_MAX, Location, Manifest, parse_front};
 use super::reader::{BaseUnits, ChunkedView, StoredUnit};
-use super::segment::{Segment, TemplateBuilder, UnitRecord, hash_type_and_field_names};
+use super::segment::{
+    FRONT_BYTES_MAX, Location, Manifest, Segment, TemplateBuilder, UnitRecord, hash_type_and_field_names, parse_front,
+};
 use crate::db::{Batch, ChunkUsage, ChunkedId, Db, PIECE_BYTES, PiecesRef};
 use crate::erasure::PieceCipher;
 use crate::error::{Result, StoreError};
@@ -265,7 +267,7 @@ impl UnitWriter<'_> {
         records.insert(location.leaf, UnitRecord::new(bytes, element_units, template, &self.manifest.templates));
 
         if records.len() == leaves.len() {
-            let records = std::mem::take(records).into_values().collect();
+            let records = mem::take(records).into_values().collect();
             put_and_commit_if_full(batch, self.id.chunk_key(chunk), &segment.encrypt_chunk(location.leaf, records)?)?;
         }
         Ok(())
@@ -313,7 +315,7 @@ struct NewUnit {
 #[derive(Default)]
 pub(crate) struct Plan {
     pub(super) manifest: Manifest,
-    pub(super) base: Option<ChunkedId>,
+    base: Option<ChunkedId>,
     /// The locations of the shared units, by position in the view.
     locations: Vec<Option<Location>>,
 }
@@ -426,7 +428,7 @@ fn assign_locations(elements: &[&Element], mut location: Location, unit_count: u
         let mut element_units = element.positions.len();
         for position in &element.positions {
             if let Some(unit) = new_units.get_mut(*position) {
-                *unit = Some(NewUnit { location, element_units: std::mem::take(&mut element_units) });
+                *unit = Some(NewUnit { location, element_units: mem::take(&mut element_units) });
             }
             location = location.offset_by(1);
         }

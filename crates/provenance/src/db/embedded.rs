@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use rocksdb::{
     BlockBasedOptions, BottommostLevelCompaction, Cache, ChecksumType, ColumnFamily, ColumnFamilyDescriptor,
     CompactOptions, DB, DBCompressionType, DBIterator, DBPinnableSlice, DBRawIterator, DBRecoveryMode, Direction,
-    IteratorMode, LruCacheOptions, Options, ReadOptions, SliceTransform, WriteBatch, WriteOptions,
+    ErrorKind, IteratorMode, LruCacheOptions, Options, ReadOptions, SliceTransform, WriteBatch, WriteOptions,
 };
 use rustix::fs::statvfs;
 
@@ -149,12 +149,10 @@ pub(super) fn classify_error(error: &rocksdb::Error, path: &Path) -> StoreError 
     let detail = error.to_string();
     let path = path.to_owned();
     match error.kind() {
-        rocksdb::ErrorKind::Corruption => StoreError::Damaged { detail },
+        ErrorKind::Corruption => StoreError::Damaged { detail },
         // RocksDB reports a full disk only in the message text.
         _ if detail.contains("No space left") => StoreError::DiskFull { path },
-        rocksdb::ErrorKind::IOError if detail.contains("lock") && detail.contains("LOCK") => {
-            StoreError::Locked { path }
-        }
+        ErrorKind::IOError if detail.contains("lock") && detail.contains("LOCK") => StoreError::Locked { path },
         _ => StoreError::Database { detail },
     }
 }

@@ -9,7 +9,7 @@ use super::{Db, classify_error, embedded};
 use crate::db::StoreOptions;
 use crate::error::{Result, StoreError};
 use crate::rot::{self, CorrectedByte};
-use crate::schema::Cf;
+use crate::schema::{Cf, KEY_BYTES_MAX};
 
 /// A range of keys that could not be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -232,7 +232,7 @@ fn seek_past_damage(rows: &mut DBRawIterator<'_>, last: Option<&[u8]>) {
     let damaged = find_last_damaged_position(rows, KeyPosition::from_key(last.unwrap_or_default()));
     match damaged.add_power_of_two(0) {
         Some(edge) => rows.seek(edge.0),
-        None => rows.seek([u8::MAX; crate::schema::KEY_BYTES_MAX]),
+        None => rows.seek([u8::MAX; KEY_BYTES_MAX]),
     }
 }
 

@@ -13,8 +13,10 @@ use cresset_protocol::envelope::segment_nonce;
 use lz4_flex::block::{compress_into_with_dict, decompress_into_with_dict, get_maximum_output_size};
 use zeroize::Zeroizing;
 
-use super::context::{CiphertextLayout, PlaintextEncoding};
-use super::{DataKey, DataKeyId, DataKeys, EncryptionContext, TAG_BYTES, aead_decrypt, aead_encrypt, data_keys_error};
+use super::{
+    CiphertextLayout, DataKey, DataKeyId, DataKeys, EncryptionContext, PlaintextEncoding, TAG_BYTES, aead_decrypt,
+    aead_encrypt, data_keys_error,
+};
 use crate::error::Result;
 use crate::large::MEMORY_BYTES_MAX;
 

@@ -9,7 +9,7 @@ use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::log::tile::{TILE_LEVEL_MAX, TILE_WIDTH, TileId};
 
 use super::writer::{BundleDestination, BundleWriter, UnfinishedBundle};
-use super::{BundleScope, LogSelection, OpeningSelection, RecordSelection};
+use super::{BundleScope, RecordSelection};
 use crate::error::Result;
 use crate::logs::{LogRecord, StoredHead};
 use crate::store::Store;
@@ -36,7 +36,7 @@ impl Store {
 
         // For each log, get where the last export ended and the newest checkpoint. All are fixed first, so that the
         // logs and the member lists are of the same moment.
-        let heads = self.list_selected_heads(scope, exported)?;
+        let heads = self.list_newest_heads(exported)?;
 
         let mut logs = Vec::new();
         for (record, from, newest) in heads {
@@ -71,18 +71,10 @@ impl Store {
         }
     }
 
-    /// Lists each selected log with its size in `exported` and its newest stored head.
-    fn list_selected_heads(
-        &self,
-        scope: &BundleScope,
-        exported: &BTreeMap<LogId, u64>,
-    ) -> Result<Vec<(LogRecord, u64, StoredHead)>> {
+    /// Lists each log with its size in `exported` and its newest stored head.
+    fn list_newest_heads(&self, exported: &BTreeMap<LogId, u64>) -> Result<Vec<(LogRecord, u64, StoredHead)>> {
         let mut heads = Vec::new();
         for record in self.logs.logs()? {
-            if matches!(&scope.logs, LogSelection::Only(ids) if !ids.contains(&record.id)) {
-                continue;
-            }
-
             let from = exported.get(&record.id).copied().unwrap_or(0);
             if let Some(newest) = self.find_newest_fully_stored_head(&record.id, TreeSize(from))? {
                 heads.push((record, from, newest));
@@ -104,8 +96,7 @@ impl Store {
         let range = new_leaves.start - new_leaves.start % TILE_WIDTH..new_leaves.end;
         self.export_upper_tiles(writer, record, size, &range)?;
 
-        let shows_private = record.id == scope.own && scope.openings == OpeningSelection::Private;
-        if !shows_private {
+        if record.id != scope.own {
             self.export_leaves(writer, record, size, range, None)?;
             return Ok(());
         }

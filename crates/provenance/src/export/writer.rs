@@ -1,14 +1,14 @@
 //! Writes the files of an audit bundle into a directory or one tar archive, and lists them in the manifest.
 
 use std::collections::BTreeSet;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufWriter};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Component, Path, PathBuf};
 
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::{BUNDLE_FILES_MAX, BUNDLE_MANIFEST_BYTES_MAX};
-use cresset_protocol::log::bundle::{BundleManifest, BundledFile, MANIFEST_PATH, file_digest};
+use cresset_protocol::log::bundle::{BundleManifest, BundledFile, BundledLog, MANIFEST_PATH, file_digest};
 
 use crate::error::{Result, StoreError};
 
@@ -34,7 +34,7 @@ impl UnfinishedBundle {
         file_digest(&self.encoded)
     }
 
-    pub fn logs(&self) -> &[cresset_protocol::log::bundle::BundledLog] {
+    pub fn logs(&self) -> &[BundledLog] {
         &self.manifest.logs
     }
 
@@ -74,8 +74,8 @@ impl BundleWriter {
                 BundleSink::Archive(Archive::create(path, created, mode).map_err(StoreError::from_io(path))?)
             }
             BundleDestination::Directory(dir) => {
-                std::fs::create_dir_all(dir).map_err(StoreError::from_io(dir))?;
-                if std::fs::read_dir(dir).map_err(StoreError::from_io(dir))?.next().is_some() {
+                fs::create_dir_all(dir).map_err(StoreError::from_io(dir))?;
+                if fs::read_dir(dir).map_err(StoreError::from_io(dir))?.next().is_some() {
                     return Err(StoreError::Foreign { what: "file; export to an empty directory" });
                 }
                 BundleSink::Directory(Directory { path: dir.to_owned(), unfinished: BTreeSet::new() })
@@ -105,8 +105,8 @@ impl BundleWriter {
 
                 let full = directory.path.join(path);
                 let parent = full.parent().unwrap_or(&directory.path);
-                std::fs::create_dir_all(parent).map_err(StoreError::from_io(parent))?;
-                std::fs::write(&full, content).map_err(StoreError::from_io(&full))
+                fs::create_dir_all(parent).map_err(StoreError::from_io(parent))?;
+                fs::write(&full, content).map_err(StoreError::from_io(&full))
             }
         }
     }
@@ -133,7 +133,7 @@ struct Directory {
 impl Drop for Directory {
     fn drop(&mut self) {
         for entry in &self.unfinished {
-            let _ = if entry.is_dir() { std::fs::remove_dir_all(entry) } else { std::fs::remove_file(entry) };
+            let _ = if entry.is_dir() { fs::remove_dir_all(entry) } else { fs::remove_file(entry) };
         }
     }
 }
@@ -154,7 +154,7 @@ impl Archive {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         if let Some(parent) = path.parent() {
-            std::fs::create_dir_all(parent)?;
+            fs::create_dir_all(parent)?;
         }
 
         let top = path.file_stem().filter(|stem| !stem.as_encoded_bytes().starts_with(b"."));
@@ -182,14 +182,14 @@ impl Archive {
         let file = self.builder.get_mut();
         io::Write::flush(file)?;
         file.get_ref().sync_all()?;
-        std::fs::rename(&self.partial, &self.path)
+        fs::rename(&self.partial, &self.path)
     }
 }
 
 impl Drop for Archive {
     fn drop(&mut self) {
         // Gone already if the archive was finished.
-        let _ = std::fs::remove_file(&self.partial);
+        let _ = fs::remove_file(&self.partial);
     }
 }
 

@@ -1,20 +1,20 @@
 //! Checks one log by rebuilding its tree from the leaves, and comparing it with tiles, edges, indexes and signed heads.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hasher};
 use std::ops::Range;
 
 use cresset_protocol::ids::{LeafIndex, NodeHash, TreeSize};
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::entry::Entry;
+use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::record::Opening;
 
-use super::content::ExpectedIndexes;
-use super::report::{DamageKind, FsckReport, RepairAction, StoreFinding, StorePart};
-use super::{FsckOptions, FsckProgress};
+use super::report::{DamageKind, FsckOptions, FsckProgress, FsckReport, RepairAction, StoreFinding, StorePart};
 use crate::db::decode_row;
 use crate::error::{Result, StoreError};
-use crate::logs::bundles::StoredRow;
+use crate::logs::bundles::{StoredRow, hash_index_key, header_index_key};
 use crate::logs::tree::{BUNDLE_LEAVES, EdgeTiles, read_full_tile, read_hashes_from_tiles};
 use crate::logs::{LogRecord, StoredHead};
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
@@ -22,6 +22,41 @@ use crate::store::Store;
 
 /// Attempts to read a consistent state of this hub's log. The reads are not atomic, so they can race with the writer.
 const STATE_READS: u8 = 8;
+
+/// The index rows and log sizes implied by the leaves.
+#[derive(Default)]
+pub(super) struct ExpectedIndexes {
+    pub(super) indexes: IndexChecksum,
+    pub(super) extents: BTreeMap<LogNumber, u64>,
+}
+
+/// An order-independent checksum of a set of index rows.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct IndexChecksum {
+    count: u64,
+    sum: u64,
+}
+
+impl IndexChecksum {
+    fn add_leaf_index_rows(&mut self, log: LogNumber, index: LeafIndex, leaf: &Leaf, has_header: bool) {
+        self.add_hash(log, index, &leaf.hash());
+        if has_header {
+            self.add_row(Cf::LeafByHeader, header_index_key(leaf.binding.as_bytes(), log, index).as_ref());
+        }
+    }
+
+    fn add_hash(&mut self, log: LogNumber, index: LeafIndex, hash: &NodeHash) {
+        self.add_row(Cf::LeafByHash, hash_index_key(log, hash.as_bytes(), index).as_ref());
+    }
+
+    pub(super) fn add_row(&mut self, cf: Cf, key: &[u8]) {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(cf.name().as_bytes());
+        hasher.write(key);
+        self.count += 1;
+        self.sum = self.sum.wrapping_add(hasher.finish());
+    }
+}
 
 /// Checks one log for disk damage, by rebuilding its Merkle tree from the stored entries (leaves) and comparing it
 /// with the stored hashes and signed roots. Adds any damage to `report`.

@@ -11,7 +11,7 @@ use cresset_protocol::log::leaf::LeafKind;
 
 use super::report::{FsckReport, RepairAction, StoreFinding, StorePart};
 use super::{FsckOptions, leaves};
-use crate::catalog::rebuild;
+use crate::catalog::{extracts, rebuild};
 use crate::db::{self, FileRepairOutcome, StoreLock, StoreOptions, UnreadableRange};
 use crate::error::Result;
 use crate::logs::inbox;
@@ -122,7 +122,7 @@ impl Store {
         if !holes.is_empty() || !found.findings.is_empty() {
             // Extracts are cached data derived from objects. Drop them all: some may be lost, or may have lost the
             // record through which erasing their object would find them.
-            store.db.write(crate::catalog::extracts::delete_all_extracts)?;
+            store.db.write(extracts::delete_all_extracts)?;
         }
         lost.extend(store.apply_remedies(plan, &found.findings, &holes)?);
 

@@ -12,7 +12,7 @@ use cresset_protocol::ids::{LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::key_period::LogKeyPeriod;
-use cresset_protocol::log::leaf::LeafKind;
+use cresset_protocol::log::leaf::{LEAF_BYTES, LeafKind};
 use cresset_protocol::log::merkle::Frontier;
 use cresset_protocol::log::writer::{
     AppendOutcome, AppendTicket, BootId, Durability, FenceValue, Flush, Head, Lane, LogWriterInput, LogWriterOutput,
@@ -554,5 +554,5 @@ fn to_append_response(answer: AppendOutcome) -> AppendResponse {
 fn announced_entry_size(entry: &Entry) -> usize {
     const FRAMING: usize = 16;
     let opening = entry.opening.as_ref().map_or(0, |opening| opening.share.len() + 2 * 32 + FRAMING);
-    cresset_protocol::log::leaf::LEAF_BYTES + FRAMING + entry.header.as_ref().map_or(0, Vec::len) + opening
+    LEAF_BYTES + FRAMING + entry.header.as_ref().map_or(0, Vec::len) + opening
 }

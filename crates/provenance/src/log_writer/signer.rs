@@ -1,7 +1,7 @@
 //! Makes the ECDSA and ML-DSA signatures in parallel threads, so that a flush only waits for the slower one.
 
 use std::sync::Arc;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use cresset_protocol::signing::{LogSignatures, MlDsa65Signature, P384Signature};
@@ -89,7 +89,7 @@ impl Signers {
 /// The thread ends when either channel closes. It is not joined, because a token call may hang.
 fn spawn_signing_thread(
     name: &str,
-    jobs: std::sync::mpsc::Receiver<SigningJob>,
+    jobs: Receiver<SigningJob>,
     results: SyncSender<WriterMessage>,
     sign: impl Fn(&SigningJob) -> SignatureResult + Send + 'static,
 ) {

@@ -35,11 +35,6 @@ impl Logs {
         self.db.write_unsynced(|batch| batch.put_row(Cf::Observation, key, observation))
     }
 
-    /// A hub's last reported head of a log.
-    pub fn observation(&self, hub: &HubId, log: &LogId) -> Result<Option<HeadObservation>> {
-        self.db.get_row(Cf::Observation, Key::from_hub(hub).append(&self.log_number(log)?.0.to_be_bytes()))
-    }
-
     /// Each hub's last reported head of a log.
     pub fn observations(&self, log: &LogId) -> Result<Vec<(HubId, HeadObservation)>> {
         let number = self.log_number(log)?.0.to_be_bytes();

@@ -165,7 +165,7 @@ impl<'a> LogTree<'a> {
     }
 
     /// Takes the read error, if any, that made a node lookup return `None`.
-    pub fn take_fault(&self) -> Option<StoreError> {
+    fn take_fault(&self) -> Option<StoreError> {
         self.fault.borrow_mut().take()
     }
 

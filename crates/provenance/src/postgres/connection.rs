@@ -195,8 +195,8 @@ impl From<RecvTimeoutError> for PgSessionError {
     }
 }
 
-impl From<std::io::Error> for PgSessionError {
-    fn from(error: std::io::Error) -> Self {
+impl From<io::Error> for PgSessionError {
+    fn from(error: io::Error) -> Self {
         Self::new(format!("cannot start a thread: {error}"))
     }
 }

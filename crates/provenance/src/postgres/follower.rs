@@ -10,9 +10,8 @@ use parking_lot::{Condvar, Mutex};
 
 use super::connection::{CONNECT_TIMEOUT, Connection, PgSessionError};
 use super::layout::{COUNTERS, LAYOUT, STATE};
-use super::pool::Pool;
-use super::progress::{CommitCounters, ReplicaChanges};
-use super::servers::{ConnectionPurpose, PgServers};
+use super::servers::{ConnectionPurpose, PgServers, Pool};
+use super::writes::{CommitCounters, ReplicaChanges};
 use crate::error::PostgresError;
 
 const POLL_PERIOD: Duration = Duration::from_millis(100);

@@ -1,4 +1,5 @@
-//! The data keys in PostgreSQL: one row for each slot of `erase/`, with the same bytes, and one for the wrapped key-encryption key.
+//! What the embedded store keeps in files, as rows in PostgreSQL: the small named files that all processes of a hub
+//! share, one row for each slot of `erase/` with the same bytes, and one for the wrapped key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,9 +7,9 @@ use std::sync::Arc;
 use postgres::types::ToSql;
 
 use super::Row;
-use super::layout::{KEY_SLOTS, STATE};
-use super::prefetched::PrefetchedRows;
-use super::tables::{Databases, PagedRows};
+use super::layout::{FILES, KEY_SLOTS, STATE};
+use super::tables::{Databases, PagedRows, PgTables};
+use super::writer::PrefetchedRows;
 use super::writes::{self, Durability, PostgresBatch};
 use crate::error::PostgresError;
 use crate::schema::{SLOTS_PER_SEGMENT, parse_trailing_number, range_end};
@@ -138,4 +139,63 @@ impl KeySlots {
 fn table_for_key(id: u64) -> &'static str {
     let table = id / SLOTS_PER_SEGMENT % KEY_SLOTS.len() as u64;
     usize::try_from(table).ok().and_then(|table| KEY_SLOTS.get(table)).unwrap_or(&KEK.0)
+}
+
+/// Longest name of a file.
+pub const FILE_NAME_BYTES_MAX: usize = 512;
+/// Largest file.
+pub const FILE_BYTES_MAX: usize = 64 << 20;
+
+/// Files stored unencrypted in PostgreSQL instead of the data directory, such as rosters and accounts.
+///
+/// Calls fail with [`PostgresError::Unavailable`] if no server responds, and [`PostgresError::Lost`] once the lease is lost.
+#[derive(Clone)]
+pub struct PostgresFiles(pub(super) PgTables);
+
+impl PostgresFiles {
+    /// The content of a file.
+    pub fn get(&self, name: &str) -> Result<Option<Vec<u8>>, PostgresError> {
+        self.0.get(FILES, name.as_bytes())
+    }
+
+    /// Every file whose name starts with `prefix`, with its content, sorted by name.
+    pub fn list(&self, prefix: &str) -> Result<Vec<(String, Vec<u8>)>, PostgresError> {
+        let rows = PagedRows::scan_forward(&self.0, FILES, prefix.as_bytes(), None);
+        rows.map(|row| row.map(|(name, content)| (String::from_utf8_lossy(&name).into_owned(), content))).collect()
+    }
+
+    /// Creates or replaces a file, durably.
+    ///
+    /// # Errors
+    /// As [`PostgresFiles::update`].
+    pub fn put(&self, name: &str, content: &[u8]) -> Result<(), PostgresError> {
+        self.update(&[(name, Some(content))])
+    }
+
+    /// Deletes a file if it exists, durably.
+    ///
+    /// # Errors
+    /// As [`PostgresFiles::update`].
+    pub fn delete(&self, name: &str) -> Result<(), PostgresError> {
+        self.update(&[(name, None)])
+    }
+
+    /// Replaces (`Some`) and deletes (`None`) files in one durable transaction.
+    ///
+    /// # Errors
+    /// [`PostgresError::FileTooLarge`], [`PostgresError::ReadOnly`], or a database error.
+    pub fn update(&self, changes: &[(&str, Option<&[u8]>)]) -> Result<(), PostgresError> {
+        let mut writes = PostgresBatch::default();
+        for (name, content) in changes {
+            if name.len() > FILE_NAME_BYTES_MAX || content.is_some_and(|content| content.len() > FILE_BYTES_MAX) {
+                return Err(PostgresError::FileTooLarge { name: (*name).to_owned() });
+            }
+            writes.put_or_delete(FILES, name.as_bytes(), *content);
+        }
+        // A deleted file may have held a key.
+        if changes.iter().any(|(_, content)| content.is_none()) {
+            writes::request_rewrite(&mut writes, FILES);
+        }
+        self.0.commit(writes, Durability::Replicated)
+    }
 }

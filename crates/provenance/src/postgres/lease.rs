@@ -9,7 +9,7 @@ use std::time::Duration;
 use postgres::error::SqlState;
 
 use super::connection::{PgSession, PgSessionError};
-use super::files::PostgresFiles;
+use super::key_slots::PostgresFiles;
 use super::layout::{FILES, KEY_SLOTS, STATE};
 use super::servers::{ConnectionPurpose, PgServers};
 use super::tables::{Databases, PagedRows, PgTables};

@@ -11,14 +11,10 @@
 //! Deliberately absent: failover of PostgreSQL itself, and repair. PostgreSQL's own tools do these.
 
 mod connection;
-mod files;
 mod follower;
 mod key_slots;
 mod layout;
 mod lease;
-mod pool;
-mod prefetched;
-mod progress;
 mod replica;
 mod servers;
 mod tables;
@@ -33,14 +29,14 @@ pub use self::servers::{DatabaseSettings, DatabaseStatus, Settings};
 pub(crate) use self::tables::{Databases, PagedRows, PgTables, Snapshot};
 pub use crate::error::PostgresError;
 pub use crate::transfer as migrate;
-pub use files::{FILE_BYTES_MAX, FILE_NAME_BYTES_MAX, PostgresFiles};
 pub use follower::ReadFrom;
 pub(crate) use key_slots::KeySlots;
+pub use key_slots::{FILE_BYTES_MAX, FILE_NAME_BYTES_MAX, PostgresFiles};
 pub(crate) use layout::FENCES;
 pub use lease::Lease;
-pub(crate) use prefetched::{PrefetchedRows, Row};
-pub use progress::ReplicaChanges;
 pub use replica::Replica;
+pub(crate) use writer::{PrefetchedRows, Row};
+pub use writes::ReplicaChanges;
 pub(crate) use writes::{Durability, PostgresBatch};
 
 /// The databases of one hub. Holds no connection; keep it across attempts to become the writer.

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::files::PostgresFiles;
 use super::follower::{ReadFrom, ReplicaPoller};
-use super::progress::ReplicaChanges;
+use super::key_slots::PostgresFiles;
 use super::servers::PgServers;
 use super::tables::{Databases, PgTables};
+use super::writes::ReplicaChanges;
 use crate::error::PostgresError;
 
 /// Read-only access that moves to another server when its own fails or falls behind. Each server is polled ten times a second.

@@ -12,8 +12,8 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use self::checksum::Fix;
 use crate::error::{Result, StoreError};
+use checksum::Fix;
 
 /// A byte that was put right.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

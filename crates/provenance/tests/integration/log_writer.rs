@@ -16,9 +16,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::merkle::{prove_inclusion, verify_inclusion};
 use cresset_protocol::log::record::{AuditPart, Blinding};
 use cresset_protocol::log::writer::{PeerHeadReport, WriterTiming};
-use cresset_provenance::export::{
-    BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection,
-};
+use cresset_provenance::export::{BackupSelection, BundleDestination, BundleScope, RecordSelection};
 use cresset_provenance::log_writer::Lane;
 use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::queues::Delivery;
@@ -266,13 +264,11 @@ fn concurrent_callers_share_flushes() {
     );
 }
 
-fn scope(openings: OpeningSelection) -> BundleScope {
+fn scope() -> BundleScope {
     BundleScope {
         backups: BackupSelection::LeftOut,
         consortium: CONSORTIUM,
         own: LOG,
-        logs: LogSelection::All,
-        openings,
         rosters: vec![(RosterVersion(0), b"roster".to_vec())],
         suspensions: Vec::new(),
         created: UnixSeconds(7),
@@ -292,7 +288,7 @@ fn an_exported_bundle_lists_every_file_and_reads_back() {
     };
     writer.append_and_wait(vec![audited, NewLeaf::bare(public(301))], Lane::Urgent);
     let out = dir.path().join("bundle");
-    let manifest = store.export_bundle(&out, &scope(OpeningSelection::Private)).unwrap();
+    let manifest = store.export_bundle(&out, &scope()).unwrap();
     assert_eq!(BundleManifest::decode(&std::fs::read(out.join(MANIFEST_PATH)).unwrap()).unwrap(), manifest);
     for file in &manifest.files {
         assert!(file.matches(&std::fs::read(out.join(&file.path)).unwrap()), "{}", file.path);
@@ -303,10 +299,8 @@ fn an_exported_bundle_lists_every_file_and_reads_back() {
     let audit: AuditPart =
         codec::decode(&std::fs::read(out.join(paths.audit(LeafIndex(300)))).unwrap(), 1 << 20).unwrap();
     assert_eq!(audit.audit, vec![5; 9_000]);
-    let again = store.export_bundle(&out, &scope(OpeningSelection::Private));
+    let again = store.export_bundle(&out, &scope());
     assert!(matches!(again, Err(StoreError::Foreign { .. })));
-    let public_only = store.export_bundle(&dir.path().join("public"), &scope(OpeningSelection::PublicOnly)).unwrap();
-    assert!(public_only.file(&paths.audit(LeafIndex(300))).is_none());
 }
 
 #[test]
@@ -318,7 +312,7 @@ fn an_archive_has_the_selected_records_and_no_name_until_it_is_finished() {
     let record = |n| NewLeaf { opening: Some(opening(n)), audit: audit.clone(), ..NewLeaf::bare(private(n)) };
     writer.append_and_wait((0..300).map(record).collect(), Lane::Urgent);
     let out = dir.path().join("out");
-    let scope = scope(OpeningSelection::Private);
+    let scope = scope();
     let archive = out.join("part.tar");
     let write = || {
         // Leaf n is dated n.

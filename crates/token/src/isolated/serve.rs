@@ -4,10 +4,11 @@ use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use cresset_protocol::membership::roster::PqCustody;
+use parking_lot::Mutex;
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use rustix::stdio::dup2_stdin;
 use zeroize::Zeroizing;
@@ -119,11 +120,11 @@ impl SignerServer {
     }
 
     fn serve_one_request(&self) -> Result<(), ServeError> {
-        let frame = read_frame(&mut *self.calls.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let frame = read_frame(&mut *self.calls.lock())?;
         let request: SignerRequest<'_> = minicbor::decode(&frame).map_err(|_| ServeError::Garbled)?;
         let result = self.execute_request(&request);
         let answer = encode(&SignerResponse { number: request.number, outcome: SignerResult::from_result(&result) })?;
-        Ok(write_frame(&mut *self.answers.lock().unwrap_or_else(PoisonError::into_inner), &answer)?)
+        Ok(write_frame(&mut *self.answers.lock(), &answer)?)
     }
 
     /// Performs one operation that the hub has requested on the hardware token, with the key that the request

@@ -1,32 +1,32 @@
 //! The hub's side: a key store whose token is open in another process.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use cresset_protocol::membership::roster::PqCustody;
+use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 use super::wire::{
     Frame, KeyOperation, OpenTokenRequest, OpenTokenResponse, SignerRequest, SignerResponse, SignerResult, encode,
     read_frame, write_frame,
 };
-use crate::error::KeyStoreError;
-use crate::file::keys::KeyBytesResult;
+use crate::error::{KeyStoreError, Result};
+use crate::file::KeyBytesResult;
 use crate::health::KeyStoreHealth;
-use crate::keystore::{KeyKind, KeyName, KeyStore};
+use crate::keystore::{self, KeyKind, KeyName, KeyStore};
 use crate::permits::Permits;
 use crate::pin::Pin;
 use crate::pkcs11::FailedTries;
-use crate::pkcs11::backoff::Backoff;
+use crate::pkcs11::fault::Backoff;
 use crate::settings::Pkcs11Config;
-use crate::signature_check;
 
 /// Attempts per call, each with a new process after a crash. Most crashes are transient, and calls are safe to repeat.
 const ATTEMPTS: usize = 2;
@@ -62,7 +62,7 @@ impl IsolatedKeyStore {
     /// # Errors
     /// Any error of the token or module; [`KeyStoreError::LoginUnanswered`] if the process ends or hangs after receiving the PIN,
     /// and [`KeyStoreError::Signer`] if it does so earlier.
-    pub fn open(config: &Pkcs11Config, pin: Pin, command: fn() -> Command) -> Result<Self, KeyStoreError> {
+    pub fn open(config: &Pkcs11Config, pin: Pin, command: fn() -> Command) -> Result<Self> {
         let started = SignerProcess::spawn_and_log_in(config, &pin, LastLogin::Answered, command);
         let (signer, opened) = started.map_err(|fault| match fault {
             SignerStartError::Refused(error) | SignerStartError::RefusedWithPin(error) => error,
@@ -119,11 +119,11 @@ impl IsolatedKeyStore {
                 continue;
             };
 
-            self.lock_state().record_signer_response(&answer);
+            self.state.lock().record_signer_response(&answer);
             return answer;
         }
 
-        Err(KeyStoreError::Unavailable { retry_after: self.lock_state().backoff.start_pause(Instant::now()) })
+        Err(KeyStoreError::Unavailable { retry_after: self.state.lock().backoff.start_pause(Instant::now()) })
     }
 
     /// Returns the signer, the child process that talks to the hardware token, and restarts it if it has ended, for
@@ -131,8 +131,8 @@ impl IsolatedKeyStore {
     ///
     /// The state stays locked throughout, so concurrent callers wait for one restart instead of each starting a
     /// process.
-    fn get_or_start_signer(&self) -> Result<Arc<SignerProcess>, KeyStoreError> {
-        let mut state = self.lock_state();
+    fn get_or_start_signer(&self) -> Result<Arc<SignerProcess>> {
+        let mut state = self.state.lock();
 
         // Every new signer logs in, and repeating a wrong PIN would lock the token.
         if state.is_pin_refused {
@@ -161,7 +161,7 @@ impl IsolatedKeyStore {
     }
 
     /// Starts a signer and records the outcome in `state`. A failure decides whether and when we try again.
-    fn start_signer(&self, state: &mut SignerState) -> Result<Arc<SignerProcess>, KeyStoreError> {
+    fn start_signer(&self, state: &mut SignerState) -> Result<Arc<SignerProcess>> {
         let (signer, _) = SignerProcess::spawn_and_log_in(&self.config, &self.pin, state.last_login, self.command)
             .map_err(|fault| state.record_start_failure(&fault))?;
 
@@ -171,17 +171,9 @@ impl IsolatedKeyStore {
         Ok(state.signer.insert(Arc::new(signer)).clone())
     }
 
-    fn lock_state(&self) -> MutexGuard<'_, SignerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Drops the cached public key, because the key may have been replaced.
     fn evict_public_key(&self, name: &KeyName) {
-        self.lock_public_keys().retain(|(known, _), _| known != name);
-    }
-
-    fn lock_public_keys(&self) -> MutexGuard<'_, BTreeMap<(KeyName, KeyKind), Vec<u8>>> {
-        self.public_keys.lock().unwrap_or_else(PoisonError::into_inner)
+        self.public_keys.lock().retain(|(known, _), _| known != name);
     }
 }
 
@@ -245,37 +237,37 @@ impl KeyStore for IsolatedKeyStore {
         self.health.current_problem()
     }
 
-    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>> {
         self.evict_public_key(name);
         Ok(self.call_and_record_health(KeyOperation::Generate(kind), name, &[], &[])?.to_vec())
     }
 
-    fn public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+    fn public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>> {
         let cache_key = (name.clone(), kind);
-        if let Some(key) = self.lock_public_keys().get(&cache_key) {
+        if let Some(key) = self.public_keys.lock().get(&cache_key) {
             return Ok(key.clone());
         }
 
         let key = self.call_and_record_health(KeyOperation::Public(kind), name, &[], &[])?.to_vec();
-        self.lock_public_keys().insert(cache_key, key.clone());
+        self.public_keys.lock().insert(cache_key, key.clone());
         Ok(key)
     }
 
-    fn sign(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+    fn sign(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>> {
         let public = self.public_key(name, kind)?;
         let raw = self.call_and_record_health(KeyOperation::Sign(kind), name, &[], message)?;
-        signature_check::verify(name, kind, &public, message, &raw).inspect_err(|_| self.evict_public_key(name))
+        keystore::verify_signature(name, kind, &public, message, &raw).inspect_err(|_| self.evict_public_key(name))
     }
 
-    fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+    fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
         Ok(self.call_and_record_health(KeyOperation::Wrap, name, context, secret)?.to_vec())
     }
 
-    fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
+    fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         self.call_and_record_health(KeyOperation::Unwrap, name, context, wrapped)
     }
 
-    fn destroy(&self, name: &KeyName) -> Result<(), KeyStoreError> {
+    fn destroy(&self, name: &KeyName) -> Result<()> {
         self.evict_public_key(name);
         self.call_and_record_health(KeyOperation::Destroy, name, &[], &[]).map(drop)
     }
@@ -374,7 +366,7 @@ impl SignerProcess {
     ///
     /// The outer error means that the process is lost, and a new one must be started. The inner error means that
     /// only this operation failed.
-    fn call(&self, request: SignerRequest<'_>) -> Result<Result<Frame, KeyStoreError>, SignerLost> {
+    fn call(&self, request: SignerRequest<'_>) -> Result<Result<Frame>, SignerLost> {
         // Many threads share one socket, so each request has a number, which its response repeats.
         let number = self.next_request_number.fetch_add(1, Ordering::Relaxed);
         let frame = match encode(&SignerRequest { number, ..request }) {
@@ -397,10 +389,10 @@ impl SignerProcess {
         // Register before sending, so that the reader thread knows where the response goes. The map of waiting callers
         // is gone if the process has ended.
         let (sender, receiver) = sync_channel(1);
-        self.calls.lock_waiting_callers().as_mut().ok_or(SignerLost)?.insert(number, sender);
+        self.calls.waiting.lock().as_mut().ok_or(SignerLost)?.insert(number, sender);
 
         // Lock the socket only for the write, so that others can send while we wait.
-        let written = write_frame(&mut *self.socket.lock().unwrap_or_else(PoisonError::into_inner), request);
+        let written = write_frame(&mut *self.socket.lock(), request);
         if written.is_ok()
             && let Ok(response) = receiver.recv_timeout(ANSWER_DEADLINE)
         {
@@ -413,7 +405,7 @@ impl SignerProcess {
     }
 
     fn has_ended(&self) -> bool {
-        self.calls.lock_waiting_callers().is_none()
+        self.calls.waiting.lock().is_none()
     }
 }
 
@@ -428,7 +420,7 @@ impl PendingCalls {
     fn dispatch_responses(&self, mut socket: UnixStream) {
         while let Ok(frame) = read_frame(&mut socket) {
             let Ok(SignerResponse { number, .. }) = minicbor::decode(&frame) else { break };
-            let caller = self.lock_waiting_callers().as_mut().and_then(|waiting| waiting.remove(&number));
+            let caller = self.waiting.lock().as_mut().and_then(|waiting| waiting.remove(&number));
             // Sending fails only if the caller has timed out.
             let _ = caller.map(|caller| caller.send(frame));
         }
@@ -438,8 +430,8 @@ impl PendingCalls {
     /// Ends the process without waiting for it: one that hangs in the kernel does not die.
     fn kill_process(&self) {
         // Dropping the senders wakes every caller, and nobody calls this process again.
-        *self.lock_waiting_callers() = None;
-        let Some(mut process) = self.process.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
+        *self.waiting.lock() = None;
+        let Some(mut process) = self.process.lock().take() else { return };
         // It may have ended by itself.
         let _ = process.kill();
 
@@ -451,14 +443,10 @@ impl PendingCalls {
             }
             ENDING.fetch_sub(1, Ordering::Relaxed);
         };
-        if let Err(error) = std::thread::Builder::new().name("signer-end".into()).spawn(reap) {
+        if let Err(error) = thread::Builder::new().name("signer-end".into()).spawn(reap) {
             ENDING.fetch_sub(1, Ordering::Relaxed);
             tracing::warn!(%error, "cannot start a thread to reap the PKCS#11 helper process");
         }
-    }
-
-    fn lock_waiting_callers(&self) -> MutexGuard<'_, Option<BTreeMap<u64, SyncSender<Frame>>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -469,7 +457,7 @@ fn spawn_response_reader(socket: &UnixStream, calls: &Arc<PendingCalls>) -> io::
     reader.set_read_timeout(None)?;
 
     let calls = calls.clone();
-    std::thread::Builder::new().name("signer".into()).spawn(move || calls.dispatch_responses(reader))?;
+    thread::Builder::new().name("signer".into()).spawn(move || calls.dispatch_responses(reader))?;
     Ok(())
 }
 
@@ -516,7 +504,7 @@ fn send_pin(socket: &mut UnixStream, pin: &Pin) -> Result<OpenTokenResponse, Sig
     minicbor::decode(&response).map_err(|_| SignerStartError::RefusedWithPin(malformed_response_error()))
 }
 
-fn decode_response(frame: &Frame) -> Result<Frame, KeyStoreError> {
+fn decode_response(frame: &Frame) -> Result<Frame> {
     match minicbor::decode::<SignerResponse<'_>>(frame) {
         Ok(SignerResponse { outcome: SignerResult::Done(content), .. }) => Ok(Frame::new(content.to_vec())),
         Ok(SignerResponse { outcome: SignerResult::Refused(refusal), .. }) => Err(refusal.into()),

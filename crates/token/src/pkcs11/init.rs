@@ -7,7 +7,7 @@ use cryptoki::session::UserType;
 use cryptoki::slot::Slot;
 use cryptoki::types::AuthPin;
 
-use crate::error::KeyStoreError;
+use crate::error::{KeyStoreError, Result};
 use crate::pin::{PIN_BYTES_MAX, Pin};
 use crate::pkcs11::fault::{AttemptError, AttemptResult};
 use crate::pkcs11::login::find_token_slot;
@@ -41,7 +41,7 @@ pub struct InitialisedToken {
 ///
 /// # Errors
 /// [`KeyStoreError::Module`], or an error in the profile.
-pub fn load_module(module: &Path, profile: Option<&str>) -> Result<(), KeyStoreError> {
+pub fn load_module(module: &Path, profile: Option<&str>) -> Result<()> {
     Module::load(module, profile).map(drop)
 }
 
@@ -50,13 +50,13 @@ pub fn load_module(module: &Path, profile: Option<&str>) -> Result<(), KeyStoreE
 /// # Errors
 /// [`KeyStoreError::TokenInUse`] when the token is initialised already, [`KeyStoreError::NoToken`] when there is no empty
 /// one, [`KeyStoreError::AmbiguousToken`] when the label is taken.
-pub fn init_token(request: &InitToken<'_>) -> Result<InitialisedToken, KeyStoreError> {
+pub fn init_token(request: &InitToken<'_>) -> Result<InitialisedToken> {
     let module = Module::load(request.module, None)?;
     initialise_token_and_pins(&module.lock_shared(), request).map_err(AttemptError::into_error)
 }
 
 /// Checks everything that [`init_token`] can check without a PIN, and changes nothing.
-pub fn check_init_token(module: &Path, slot: Option<u64>, label: &str) -> Result<(), KeyStoreError> {
+pub fn check_init_token(module: &Path, slot: Option<u64>, label: &str) -> Result<()> {
     let module = Module::load(module, None)?;
     find_slot_for_new_token(&module.lock_shared(), slot, label).map(drop).map_err(AttemptError::into_error)
 }

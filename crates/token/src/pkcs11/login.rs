@@ -1,16 +1,14 @@
 //! Finding the token and logging in to it. A PIN that the token may have refused is not sent again.
 
-use std::sync::{Mutex, PoisonError};
-
 use cryptoki::error::{Error, RvError};
 use cryptoki::session::{Session, UserType};
 use cryptoki::slot::Slot;
 use cryptoki::types::AuthPin;
+use parking_lot::Mutex;
 
 use crate::error::KeyStoreError;
 use crate::pin::Pin;
-use crate::pkcs11::backoff::PAUSE_MAX;
-use crate::pkcs11::fault::{AttemptError, AttemptResult, module_error_name};
+use crate::pkcs11::fault::{AttemptError, AttemptResult, PAUSE_MAX, module_error_name};
 use crate::pkcs11::module::ModuleGuard;
 use crate::pkcs11::profile::LoginScope;
 use crate::settings::TokenSelector;
@@ -75,7 +73,7 @@ impl Login {
     /// Returns the token's slot, and an epoch that identifies the login, so that callers can recognise handles from
     /// an earlier one as stale.
     pub(crate) fn ensure_logged_in(&self, module: &ModuleGuard<'_>) -> AttemptResult<(Slot, LoginEpoch)> {
-        let mut tracker = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tracker = self.state.lock();
         match &tracker.state {
             // A refused PIN is never sent again, because that could lock the token.
             LoginState::Refused => return Err(AttemptError::Final(KeyStoreError::PinRefused)),
@@ -107,7 +105,7 @@ impl Login {
         }
 
         // Logins take turns, so that a changed PIN costs one try, and not one for each thread.
-        let mut tracker = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tracker = self.state.lock();
         if matches!(tracker.state, LoginState::Refused) {
             return Err(AttemptError::Final(KeyStoreError::PinRefused));
         }
@@ -136,7 +134,7 @@ impl Login {
 
     /// Makes the next [`Login::ensure_logged_in`] log in again, unless that happened since `seen`.
     pub(crate) fn invalidate(&self, seen: LoginEpoch) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.state = match std::mem::replace(&mut state.state, LoginState::Out) {
             LoginState::In { epoch, anchor, .. } if epoch == seen => {
                 LoginState::Stale { generation: epoch.generation, anchor }

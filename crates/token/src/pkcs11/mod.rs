@@ -1,8 +1,7 @@
 //! Keys on a PKCS#11 token.
 
-pub(crate) mod backoff;
 pub mod examine;
-mod fault;
+pub(crate) mod fault;
 pub mod init;
 mod keys;
 mod login;
@@ -23,20 +22,19 @@ use cryptoki::slot::Slot;
 use minicbor::{CborLen, Decode, Encode};
 use zeroize::Zeroizing;
 
-use self::fault::{AttemptError, AttemptResult};
-use self::keys::{KeyCache, SOFTWARE_KEYS};
-use self::login::{Login, check_token_present, find_token_slot};
-use self::module::{Module, ModuleGuard};
-use self::profile::{DeviceProfile, MlDsaUse, WrappingChoice};
-use self::recovery::Token;
-use self::wrapping::{WrapMethod, WrappedSecret, WrappingKey, WrappingSecret};
-use crate::error::KeyStoreError;
-use crate::file::keys::{KeyFiles, wrong_kind_error};
-use crate::keystore::{KeyKind, KeyName, KeyStore};
+use crate::error::{KeyStoreError, Result};
+use crate::file::{KeyFiles, wrong_kind_error};
+use crate::keystore::{self, KeyKind, KeyName, KeyStore};
 use crate::pin::Pin;
 use crate::settings::Pkcs11Config;
-use crate::signature_check;
 use crate::software::{SoftwareKey, check_wrap_lengths};
+use fault::{AttemptError, AttemptResult};
+use keys::{KeyCache, SOFTWARE_KEYS};
+use login::{Login, check_token_present, find_token_slot};
+use module::{Module, ModuleGuard};
+use profile::{DeviceProfile, MlDsaUse, WrappingChoice};
+use recovery::Token;
+use wrapping::{WrapMethod, WrappedSecret, WrappingKey, WrappingSecret};
 
 pub use self::wrapping::{check_secret_outside, wrapping_method};
 
@@ -66,7 +64,7 @@ impl Pkcs11KeyStore {
     ///
     /// # Errors
     /// [`KeyStoreError::Module`], [`KeyStoreError::NoToken`], [`KeyStoreError::PinRefused`], or any error of the token.
-    pub fn open(config: &Pkcs11Config, pin: Pin) -> Result<Self, KeyStoreError> {
+    pub fn open(config: &Pkcs11Config, pin: Pin) -> Result<Self> {
         let module = Module::load(&config.module, config.profile.as_deref())?;
 
         // Devices differ. Choose the profile with the settings for this one, and ask which algorithms it has.
@@ -103,7 +101,7 @@ impl Pkcs11KeyStore {
     }
 
     /// Checks the module and token without logging in, and returns whether the token reports failed logins.
-    pub(crate) fn check_without_login(config: &Pkcs11Config) -> Result<FailedTries, KeyStoreError> {
+    pub(crate) fn check_without_login(config: &Pkcs11Config) -> Result<FailedTries> {
         let module = Module::load(&config.module, config.profile.as_deref())?;
         let entered = module.lock_shared();
         let check = || {
@@ -129,7 +127,7 @@ impl Pkcs11KeyStore {
         self.sessions
     }
 
-    fn generate_key_on_token(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
+    fn generate_key_on_token(&self, name: &KeyName, kind: KeyKind) -> Result<()> {
         if let Some(files) = &self.wrapped_keys
             && files.contains(name)?
         {
@@ -139,7 +137,7 @@ impl Pkcs11KeyStore {
     }
 
     /// Generates an ML-DSA key: on the token if it can, or else in a file that a key of the token encrypts.
-    fn generate_ml_dsa_key(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
+    fn generate_ml_dsa_key(&self, name: &KeyName, kind: KeyKind) -> Result<()> {
         if self.abilities.ml_dsa {
             return self.generate_key_on_token(name, kind);
         }
@@ -160,7 +158,7 @@ impl Pkcs11KeyStore {
     }
 
     /// Fails if the token has a key of any kind with this name, because files and token share their key names.
-    fn check_name_is_free(&self, name: &KeyName, kind: KeyKind) -> Result<(), KeyStoreError> {
+    fn check_name_is_free(&self, name: &KeyName, kind: KeyKind) -> Result<()> {
         self.token.run_and_record_health(|call| match call.get_or_load_key(name, kind) {
             Err(AttemptError::Final(KeyStoreError::NotFound { .. })) => Ok(()),
             Ok(_) | Err(AttemptError::Final(_)) => {
@@ -171,7 +169,7 @@ impl Pkcs11KeyStore {
     }
 
     /// The wrapped key in memory, or `None` when the key must be looked for on the token.
-    fn load_wrapped_key(&self, name: &KeyName, kind: KeyKind) -> Result<Option<Arc<SoftwareKey>>, KeyStoreError> {
+    fn load_wrapped_key(&self, name: &KeyName, kind: KeyKind) -> Result<Option<Arc<SoftwareKey>>> {
         match &self.wrapped_keys {
             None if self.abilities.ml_dsa => Ok(None),
             None => Err(no_ml_dsa_error()),
@@ -185,12 +183,7 @@ impl Pkcs11KeyStore {
         }
     }
 
-    fn wrap_with_supported_method(
-        &self,
-        name: &KeyName,
-        context: &[u8],
-        secret: &[u8],
-    ) -> Result<Vec<u8>, KeyStoreError> {
+    fn wrap_with_supported_method(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
         check_wrap_lengths(context, secret)?;
         let is_unsupported = Cell::new(false);
 
@@ -212,7 +205,7 @@ impl Pkcs11KeyStore {
         wrap(WrapMethod::DerivedKey)
     }
 
-    fn sign_p384_and_verify(&self, name: &KeyName, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+    fn sign_p384_and_verify(&self, name: &KeyName, message: &[u8]) -> Result<Vec<u8>> {
         // Hashed here because SoftHSM has no CKM_ECDSA_SHA384.
         let hash = digest(&SHA384, message);
         let (public, raw) = self.token.run_and_record_health(|call| {
@@ -220,10 +213,10 @@ impl Pkcs11KeyStore {
             Ok((key.public, call.session.sign(&Mechanism::Ecdsa, key.handle, hash.as_ref())?))
         })?;
         let public = public.to_bytes().ok_or_else(|| wrong_kind_error(name, KeyKind::P384))?;
-        signature_check::verify(name, KeyKind::P384, &public, message, &raw)
+        keystore::verify_signature(name, KeyKind::P384, &public, message, &raw)
     }
 
-    fn sign_with_ml_dsa(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+    fn sign_with_ml_dsa(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>> {
         if let Some(key) = self.load_wrapped_key(name, kind)? {
             return key.sign(message).ok_or_else(|| wrong_kind_error(name, kind))?;
         }
@@ -250,7 +243,7 @@ fn detect_profile_and_capabilities(
 }
 
 /// Whether the directory holds keys that this token wrapped before it had ML-DSA. Files restored from another token do not count.
-fn has_wrapped_keys(token: &Token, directory: &Path) -> Result<bool, KeyStoreError> {
+fn has_wrapped_keys(token: &Token, directory: &Path) -> Result<bool> {
     let wrapper = software_wrapping_key_name()?;
     match token.run_once(|call| call.get_or_load_key(&wrapper, KeyKind::Wrapping)) {
         Ok(_) => KeyFiles::has_keys_in(directory),
@@ -267,7 +260,7 @@ fn select_profile(entered: &ModuleGuard<'_>, name: Option<&str>) -> AttemptResul
     })
 }
 
-fn software_wrapping_key_name() -> Result<KeyName, KeyStoreError> {
+fn software_wrapping_key_name() -> Result<KeyName> {
     KeyName::new(SOFTWARE_KEYS)
 }
 
@@ -290,7 +283,7 @@ impl KeyStore for Pkcs11KeyStore {
         self.token.health.current_problem()
     }
 
-    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>> {
         match kind {
             KeyKind::Wrapping => return self.generate_key_on_token(name, kind).map(|()| Vec::new()),
             KeyKind::P384 => self.generate_key_on_token(name, kind)?,
@@ -299,7 +292,7 @@ impl KeyStore for Pkcs11KeyStore {
         self.public_key(name, kind)
     }
 
-    fn public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>, KeyStoreError> {
+    fn public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>> {
         let public = if matches!(kind, KeyKind::MlDsa65 | KeyKind::MlDsa87)
             && let Some(key) = self.load_wrapped_key(name, kind)?
         {
@@ -310,7 +303,7 @@ impl KeyStore for Pkcs11KeyStore {
         public.ok_or_else(|| wrong_kind_error(name, kind))
     }
 
-    fn sign(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+    fn sign(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>> {
         match kind {
             KeyKind::P384 => {
                 let signature = self.sign_p384_and_verify(name, message);
@@ -319,19 +312,19 @@ impl KeyStore for Pkcs11KeyStore {
             }
             KeyKind::MlDsa65 | KeyKind::MlDsa87 => {
                 let raw = self.sign_with_ml_dsa(name, kind, message)?;
-                signature_check::verify(name, kind, &self.public_key(name, kind)?, message, &raw)
+                keystore::verify_signature(name, kind, &self.public_key(name, kind)?, message, &raw)
             }
             KeyKind::Wrapping => Err(wrong_kind_error(name, kind)),
         }
     }
 
-    fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+    fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
         let wrapped = self.wrap_with_supported_method(name, context, secret);
         self.token.health.record_token_computation(&wrapped);
         wrapped
     }
 
-    fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
+    fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         let wrapped = WrappedSecret::parse(wrapped)?;
         let open = || {
             self.token.run_and_record_health(|call| {
@@ -346,7 +339,7 @@ impl KeyStore for Pkcs11KeyStore {
         open()?.ok_or_else(|| KeyStoreError::NotAuthentic { name: name.as_str().to_owned() })
     }
 
-    fn destroy(&self, name: &KeyName) -> Result<(), KeyStoreError> {
+    fn destroy(&self, name: &KeyName) -> Result<()> {
         if let Some(files) = &self.wrapped_keys {
             files.destroy(name)?;
         }
@@ -363,7 +356,7 @@ struct TokenCapabilities {
 }
 
 impl TokenCapabilities {
-    pub(crate) fn detect(module: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Self, Error> {
+    fn detect(module: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Self, Error> {
         let listed = module.pkcs11().get_mechanism_list(slot)?;
         let supports = |mechanism: Mechanism<'_>| match mechanism {
             // cryptoki drops vendor-defined numbers from the list, so the token is asked for each of them.

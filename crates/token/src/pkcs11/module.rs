@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::ffi::{CStr, CString};
 use std::path::{Path, PathBuf};
 use std::ptr::NonNull;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use crate::error::KeyStoreError;
 use crate::pkcs11::profile::DeviceProfile;
@@ -53,7 +54,7 @@ impl Module {
         let path = path.canonicalize().map_err(|_| module_error("no such file"))?;
 
         // A process initialises a library only once, so all its users must agree on the parameters.
-        let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = LOADED.lock();
         if let Some(module) = loaded.get(&path) {
             if parameters.is_some() && parameters.as_deref() != module.parameters {
                 return Err(module_error("this process already uses it with other `init_parameters`"));
@@ -79,13 +80,13 @@ impl Module {
     }
 
     pub(crate) fn lock_shared(&self) -> ModuleGuard<'_> {
-        let generation = self.generation.read().unwrap_or_else(PoisonError::into_inner);
+        let generation = self.generation.read();
         ModuleGuard { pkcs11: &self.pkcs11, generation }
     }
 
     /// Finalises and initialises the module unless somebody did so since generation `seen`. Waits for calls to end.
     pub(crate) fn reinitialise(&self, seen: u64) -> Result<(), Error> {
-        let mut generation = self.generation.write().unwrap_or_else(PoisonError::into_inner);
+        let mut generation = self.generation.write();
         if *generation != seen {
             return Ok(());
         }

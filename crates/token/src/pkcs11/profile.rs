@@ -10,7 +10,7 @@ use cryptoki::mechanism::vendor_defined::VendorDefinedMechanism;
 use cryptoki::mechanism::{Mechanism, MechanismType};
 use serde::Deserialize;
 
-use crate::error::KeyStoreError;
+use crate::error::{KeyStoreError, Result};
 use crate::keystore::KeyName;
 use crate::pin::PinSource;
 
@@ -147,7 +147,7 @@ pub(crate) enum OptionalAttribute {
 
 impl DeviceProfile {
     /// The named profile; a name with a slash is the path of a profile file.
-    pub(crate) fn load(name: &str) -> Result<Self, KeyStoreError> {
+    pub(crate) fn load(name: &str) -> Result<Self> {
         if name.contains('/') {
             return read_profile_file(Path::new(name));
         }
@@ -157,7 +157,7 @@ impl DeviceProfile {
     }
 
     /// The profile for a library's manufacturer id, or the generic one.
-    pub(crate) fn for_manufacturer(manufacturer: &str) -> Result<Self, KeyStoreError> {
+    pub(crate) fn for_manufacturer(manufacturer: &str) -> Result<Self> {
         let ours = |profile: &Self| profile.manufacturers.iter().any(|prefix| manufacturer.starts_with(prefix));
         built_in_profiles().find(ours).map_or_else(|| Self::load("generic"), Ok)
     }
@@ -181,7 +181,7 @@ impl DeviceProfile {
     }
 }
 
-fn read_profile_file(path: &Path) -> Result<DeviceProfile, KeyStoreError> {
+fn read_profile_file(path: &Path) -> Result<DeviceProfile> {
     let mut text = String::new();
     let file = std::fs::File::open(path).and_then(|file| file.take(PROFILE_BYTES_MAX).read_to_string(&mut text));
     file.map_err(|source| KeyStoreError::File { path: path.to_owned(), source })?;

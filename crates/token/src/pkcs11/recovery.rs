@@ -2,16 +2,15 @@
 //!
 //! Each operation in flight has a session of its own, from a bounded pool.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use cryptoki::session::Session;
+use parking_lot::Mutex;
 
-use crate::error::KeyStoreError;
+use crate::error::{KeyStoreError, Result};
 use crate::health::KeyStoreHealth;
 use crate::permits::{self, Permits};
-use crate::pkcs11::backoff::Backoff;
-use crate::pkcs11::fault::{AttemptError, AttemptResult, RecoveryStep, module_error_name};
+use crate::pkcs11::fault::{AttemptError, AttemptResult, Backoff, RecoveryStep, module_error_name};
 use crate::pkcs11::keys::{KeyCache, TokenCall};
 use crate::pkcs11::login::{Login, LoginEpoch};
 use crate::pkcs11::module::{Module, ModuleGuard};
@@ -33,15 +32,12 @@ impl Token {
     }
 
     pub(crate) fn end_backoff(&self) {
-        self.lock_backoff().reset();
+        self.backoff.lock().reset();
     }
 
     /// Runs the operation: as is, then in a new session, after a new login, after re-initialising the module; then the
     /// store closes for a while. The operation may run several times and must be safe to repeat.
-    pub(crate) fn run_and_record_health<T>(
-        &self,
-        operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>,
-    ) -> Result<T, KeyStoreError> {
+    pub(crate) fn run_and_record_health<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T> {
         let result = self.run_with_recovery(operation);
         self.health.record_outage(&result);
         result
@@ -49,8 +45,8 @@ impl Token {
 
     /// Repeats the operation after ever stronger recovery steps, until it succeeds or no step is left that could
     /// help.
-    fn run_with_recovery<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T, KeyStoreError> {
-        if let Some(retry_after) = self.lock_backoff().remaining(Instant::now()) {
+    fn run_with_recovery<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T> {
+        if let Some(retry_after) = self.backoff.lock().remaining(Instant::now()) {
             return Err(KeyStoreError::Unavailable { retry_after });
         }
 
@@ -86,7 +82,7 @@ impl Token {
     }
 
     fn record_success(&self) {
-        let mut backoff = self.lock_backoff();
+        let mut backoff = self.backoff.lock();
         if backoff.last_attempt_failed() {
             tracing::info!("the token works again");
             backoff.reset();
@@ -94,10 +90,7 @@ impl Token {
     }
 
     /// Runs the operation without recovery, so that opening a store reports errors immediately.
-    pub(crate) fn run_once<T>(
-        &self,
-        operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>,
-    ) -> Result<T, KeyStoreError> {
+    pub(crate) fn run_once<T>(&self, operation: impl Fn(&TokenCall<'_>) -> AttemptResult<T>) -> Result<T> {
         let permit = self.pool.acquire_permit()?;
         self.attempt_operation(&permit, RecoveryStep::AsIs, &mut LoginEpoch::default(), &operation)
             .map_err(AttemptError::into_error)
@@ -144,7 +137,7 @@ impl Token {
             return Ok(());
         }
 
-        if self.lock_backoff().last_attempt_failed() {
+        if self.backoff.lock().last_attempt_failed() {
             tracing::debug!(rung = ?step, "trying the token again");
         } else {
             tracing::warn!(rung = ?step, "recovering from a token failure");
@@ -160,7 +153,7 @@ impl Token {
     }
 
     fn start_backoff(&self, fault: &AttemptError) -> KeyStoreError {
-        let mut backoff = self.lock_backoff();
+        let mut backoff = self.backoff.lock();
         let is_first_failure = !backoff.last_attempt_failed();
         let retry_after = backoff.start_pause(Instant::now());
         drop(backoff);
@@ -174,10 +167,6 @@ impl Token {
             tracing::error!(code, "the token cannot be recovered; failing closed, and trying again every few seconds");
         }
         KeyStoreError::Unavailable { retry_after }
-    }
-
-    fn lock_backoff(&self) -> std::sync::MutexGuard<'_, Backoff> {
-        self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -198,7 +187,7 @@ impl SessionPool {
     }
 
     /// Waits for a permit. Call this before `Module::lock_shared`, so that waiting does not block re-initialisation.
-    fn acquire_permit(&self) -> Result<Permit<'_>, KeyStoreError> {
+    fn acquire_permit(&self) -> Result<Permit<'_>> {
         Ok(Permit { pool: self, _permit: self.permits.acquire()? })
     }
 }
@@ -206,7 +195,7 @@ impl SessionPool {
 impl Permit<'_> {
     /// Gives a working session back for reuse.
     fn return_session(&self, epoch: LoginEpoch, session: Session) {
-        self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner).push((epoch, session));
+        self.pool.idle.lock().push((epoch, session));
     }
 
     /// Closes a session, unless the module has been re-initialised since it was opened.
@@ -219,7 +208,7 @@ impl Permit<'_> {
 
     /// Takes an idle session of this login, and discards those of earlier ones.
     fn take_idle_session(&self, module: &ModuleGuard<'_>, epoch: LoginEpoch) -> Option<Session> {
-        let mut idle = self.pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.pool.idle.lock();
         while let Some((session_epoch, session)) = idle.pop() {
             if session_epoch == epoch {
                 return Some(session);

@@ -28,7 +28,7 @@ use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHan
 use cryptoki::session::Session;
 use zeroize::Zeroizing;
 
-use crate::error::KeyStoreError;
+use crate::error::{KeyStoreError, Result};
 use crate::keystore::{KeyKind, KeyName};
 use crate::pin::PinSource;
 use crate::pkcs11::fault::{AttemptError, AttemptResult};
@@ -77,7 +77,7 @@ pub(crate) enum WrappedSecret<'a> {
 
 impl<'a> WrappedSecret<'a> {
     /// Splits a wrapped secret into the parts of the format that its first byte names, and checks their lengths.
-    pub(crate) fn parse(wrapped: &'a [u8]) -> Result<Self, KeyStoreError> {
+    pub(crate) fn parse(wrapped: &'a [u8]) -> Result<Self> {
         let length_error = || KeyStoreError::BadLength { len: wrapped.len() };
 
         match wrapped.split_first() {
@@ -142,7 +142,7 @@ impl<'a> WrappingKey<'a> {
         }
     }
 
-    fn ecdh_secret(&self) -> Result<&WrappingSecret, KeyStoreError> {
+    fn ecdh_secret(&self) -> Result<&WrappingSecret> {
         self.ecdh_secret
             .ok_or(KeyStoreError::Unsupported { what: "`wrapping_secret` in its profile, which its ECDH key needs" })
     }
@@ -249,14 +249,19 @@ impl<'a> WrappingKey<'a> {
         if material.len() != SALT_BYTES || material.as_slice() == salt || material.as_slice() == [0; SALT_BYTES] {
             return Err(faulty_token_error(self.name, "ciphertext"));
         }
-        let extracted = Salt::new(HKDF_SHA384, salt).extract(&material);
-        let expanded = extracted.expand(&[DERIVED_KEY_LABEL], &AES_256_GCM);
-        let expanded = expanded.map_err(|_| KeyStoreError::Library { what: "key derivation" })?;
-        Ok(SoftwareKey::Wrapping(LessSafeKey::new(UnboundKey::from(expanded))))
+        Ok(expand_wrapping_key(salt, &material, &[DERIVED_KEY_LABEL])?)
     }
 }
 
-fn wrap_in_software(key: &SoftwareKey, context: &[u8], secret: &[u8]) -> Result<Vec<u8>, KeyStoreError> {
+/// Derives an AES-256-GCM key with HKDF-SHA-384.
+fn expand_wrapping_key(salt: &[u8], secret: &[u8], info: &[&[u8]]) -> Result<SoftwareKey> {
+    let extracted = Salt::new(HKDF_SHA384, salt).extract(secret);
+    let expanded =
+        extracted.expand(info, &AES_256_GCM).map_err(|_| KeyStoreError::Library { what: "key derivation" })?;
+    Ok(SoftwareKey::Wrapping(LessSafeKey::new(UnboundKey::from(expanded))))
+}
+
+fn wrap_in_software(key: &SoftwareKey, context: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
     key.wrap(context, secret).ok_or(KeyStoreError::Library { what: "wrapping" })?
 }
 
@@ -287,7 +292,7 @@ pub(crate) struct WrappingSecret(Zeroizing<[u8; SECRET_BYTES]>);
 
 impl WrappingSecret {
     /// Reads the secret, if the profile has one.
-    pub(crate) fn read(config: &Pkcs11Config, profile: &DeviceProfile) -> Result<Option<Self>, KeyStoreError> {
+    pub(crate) fn read(config: &Pkcs11Config, profile: &DeviceProfile) -> Result<Option<Self>> {
         let Some(source) = &profile.wrapping_secret else { return Ok(None) };
         if let Some(directory) = &config.software_keys {
             check_secret_not_in(config, profile, directory)?;
@@ -308,7 +313,7 @@ impl WrappingSecret {
     }
 
     /// Returns a fresh public point and the key that the token can derive from it.
-    fn generate_point_and_key(&self, token: &P384PublicKey) -> Result<(Vec<u8>, SoftwareKey), KeyStoreError> {
+    fn generate_point_and_key(&self, token: &P384PublicKey) -> Result<(Vec<u8>, SoftwareKey)> {
         let failed = || KeyStoreError::Library { what: "key agreement" };
         let private = PrivateKey::generate(&ECDH_P384).map_err(|_| failed())?;
         let point = private.compute_public_key().map_err(|_| failed())?.as_ref().to_vec();
@@ -358,17 +363,8 @@ impl WrappingSecret {
         Ok(Some(self.derive_wrapping_key(&shared_secret, point, token_public_key)?))
     }
 
-    fn derive_wrapping_key(
-        &self,
-        shared: &[u8],
-        point: &[u8],
-        token: &P384PublicKey,
-    ) -> Result<SoftwareKey, KeyStoreError> {
-        let extracted = Salt::new(HKDF_SHA384, self.0.as_slice()).extract(shared);
-        let info: [&[u8]; 3] = [LABEL, point, token.as_bytes()];
-        let expanded = extracted.expand(&info, &AES_256_GCM);
-        let expanded = expanded.map_err(|_| KeyStoreError::Library { what: "key derivation" })?;
-        Ok(SoftwareKey::Wrapping(LessSafeKey::new(UnboundKey::from(expanded))))
+    fn derive_wrapping_key(&self, shared: &[u8], point: &[u8], token: &P384PublicKey) -> Result<SoftwareKey> {
+        expand_wrapping_key(self.0.as_slice(), shared, &[LABEL, point, token.as_bytes()])
     }
 }
 
@@ -376,13 +372,13 @@ impl WrappingSecret {
 ///
 /// # Errors
 /// [`KeyStoreError::BadProfile`] if it is, or an error in the profile.
-pub fn check_secret_outside(config: &KeyStoreConfig, backed_up: &Path) -> Result<(), KeyStoreError> {
+pub fn check_secret_outside(config: &KeyStoreConfig, backed_up: &Path) -> Result<()> {
     let KeyStoreConfig::Pkcs11(token) = config else { return Ok(()) };
     let Some(profile) = &token.profile else { return Ok(()) };
     check_secret_not_in(token, &DeviceProfile::load(profile)?, backed_up)
 }
 
-fn check_secret_not_in(config: &Pkcs11Config, profile: &DeviceProfile, backed_up: &Path) -> Result<(), KeyStoreError> {
+fn check_secret_not_in(config: &Pkcs11Config, profile: &DeviceProfile, backed_up: &Path) -> Result<()> {
     if let Some(PinSource::File(file)) = &profile.wrapping_secret
         && let (Ok(secret), Ok(directory)) = (file.path.canonicalize(), backed_up.canonicalize())
         && secret.starts_with(&directory)

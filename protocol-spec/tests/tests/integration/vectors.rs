@@ -11,11 +11,12 @@ use cresset_protocol::ids::{
     AudienceId, Binding, Commitment, ConsortiumId, GrantSerial, HubId, KeyCommitment, KeyPeriod, LeafIndex, LogId,
     ObjectUuid, ObjectVersion, RosterDigest, RosterVersion, SegmentRoot, TreeSize, UnixSeconds,
 };
-use cresset_protocol::log::checkpoint::{Checkpoint, LONG_ID_ML_DSA_65, LONG_ID_P384, Origin, SignedCheckpoint};
+use cresset_protocol::log::checkpoint::{
+    Checkpoint, KeyHint, LONG_ID_ML_DSA_65, LONG_ID_P384, Origin, SignedCheckpoint,
+};
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind, WithdrawReason};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::log::merkle::{Frontier, MemoryTree, prove_consistency, prove_inclusion};
-use cresset_protocol::log::note::KeyHint;
 use cresset_protocol::log::record::{AuditPart, Blinding, Opening, empty_audit};
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::SignedRoster;

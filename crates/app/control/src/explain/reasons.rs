@@ -14,9 +14,10 @@ use cresset_hub::publish::intake::{self, IntakeOptions};
 use cresset_hub::publish::response::UnitLabel;
 use cresset_hub::publish::{self, PlannedPublish};
 use cresset_hub::text::format_utc_time;
-use cresset_policy::explain::{DecisionExplanation, RuleExplanation, explain};
+use cresset_policy::explain::{
+    DecisionExplanation, RuleExplanation, SuggestedChange, SuggestionBudget, explain, why_not,
+};
 use cresset_policy::release::ReleaseAudit;
-use cresset_policy::why_not::{SuggestedChange, SuggestionBudget, why_not};
 use cresset_policy::{Engine, Outcome, PolicyBundle};
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::membership::roster::HubEntry;

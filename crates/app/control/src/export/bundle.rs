@@ -26,9 +26,7 @@ use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_provenance::export::{
-    BackupSelection, BundleDestination, BundleScope, LogSelection, OpeningSelection, RecordSelection, UnfinishedBundle,
-};
+use cresset_provenance::export::{BackupSelection, BundleDestination, BundleScope, RecordSelection, UnfinishedBundle};
 use cresset_provenance::{Store, StoreError};
 use cresset_timestamp::DIRECTORY;
 use serde_json::json;
@@ -244,8 +242,6 @@ impl BundleExporter<'_> {
         Ok(BundleScope {
             consortium: membership.snapshot().consortium(),
             own,
-            logs: LogSelection::All,
-            openings: OpeningSelection::Private,
             backups: if has_auditor && with_backups { BackupSelection::Kept } else { BackupSelection::LeftOut },
             rosters,
             suspensions: self.data_dir.load_past_suspensions().map_err(ServiceError::internal)?,

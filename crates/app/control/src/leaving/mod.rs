@@ -19,7 +19,7 @@ use cresset_hub::state::data_dir::LEGAL_HOLDS_MAX;
 use cresset_hub::state::orders::{LeaveDecision, LegalHold, OperatorDecision};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
-use cresset_protocol::membership::departure::Departure;
+use cresset_protocol::membership::proven_leaf::Departure;
 use cresset_provenance::Store;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use cresset_protocol::envelope::{Addressing, ContentError};
 
 use super::*;
-use crate::envelope::cipher::SegmentCipher;
+use crate::envelope::keys::SegmentCipher;
 
 const STEP: usize = 65_536 + 16;
 

@@ -153,7 +153,7 @@ fn policies_are_too_deep_before_a_stack_is_too_small() {
     let choice = |count: usize| rule(&format!("{}context.now > 5", "if false then false else ".repeat(count)));
     let brackets = |count: usize| rule(&format!("{}context.now > 5{}", "(".repeat(count), ")".repeat(count)));
     // Two annotations, the scope with its `==`, the condition's own bracket, `.` and `>`.
-    let room = bounds::OPERATORS_MAX - 7;
+    let room = crate::statement::OPERATORS_MAX - 7;
     for make in [&sum as &dyn Fn(usize) -> String, &choice, &brackets] {
         for too_many in [room + 1, 20_000] {
             assert!(matches!(national(&make(too_many)), Err(EngineError::Text { .. })));

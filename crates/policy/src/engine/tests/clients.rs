@@ -2,6 +2,13 @@
 
 use super::*;
 
+impl DecisionInput {
+    /// The input for showing an object's log records to an auditor, whose groups are the scope of the audit.
+    fn read(marking: MarkingClass, auditor: Client, situation: DecisionContext) -> Self {
+        Self { question: PolicyAction::Read, marking, principal: Principal::Client(auditor), situation }
+    }
+}
+
 #[test]
 fn serving_follows_the_right_column_of_the_table() {
     let engine = Engine::baseline().unwrap();

@@ -2,6 +2,13 @@
 
 use super::*;
 
+impl DecisionInput {
+    /// The input for a hub's request to withdraw an object. `situation` says whether that hub owns the object.
+    fn withdraw(marking: MarkingClass, by: HubPrincipal, situation: DecisionContext) -> Self {
+        Self { question: PolicyAction::Withdraw, marking, principal: Principal::Hub(by), situation }
+    }
+}
+
 #[test]
 fn each_reason_to_hold_has_its_rule() {
     let engine = Engine::baseline().unwrap();

@@ -15,8 +15,8 @@ use crate::ids::{LeafIndex, NodeHash, TreeSize};
 use crate::limits::TREE_SIZE_MAX;
 
 pub use prove::{
-    MemoryTree, NodeSource, ProveError, covering_subtrees, prove_consistency, prove_explicit_consistency,
-    prove_inclusion, prove_subtree_consistency, prove_subtree_inclusion, root_of, subtree_hash,
+    MemoryTree, NodeSource, ProveError, prove_consistency, prove_explicit_consistency, prove_inclusion,
+    prove_subtree_consistency, prove_subtree_inclusion, root_of, subtree_hash,
 };
 
 /// Hash of an inner node: SHA-256(0x01 || left || right).
@@ -30,7 +30,7 @@ pub fn leaf_hash(data: &[u8]) -> NodeHash {
 }
 
 /// Root of the tree without leaves: SHA-256 of nothing.
-pub fn empty_root() -> NodeHash {
+fn empty_root() -> NodeHash {
     NodeHash(sha256(&[]))
 }
 
@@ -50,7 +50,6 @@ fn left_subtree_size(n: u64) -> u64 {
 
 /// Why a proof or a frontier is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum MerkleError {
     /// Larger than any tree that this protocol handles.
     #[error("tree size {0} is over the limit")]
@@ -238,11 +237,7 @@ pub fn verify_subtree_inclusion(
     ensure(end <= TREE_SIZE_MAX, MerkleError::SizeOverLimit(end))?;
     ensure(is_subtree(start, end), MerkleError::NoSubtree { start, end, size: end })?;
     ensure(subtree.contains(&index.0), MerkleError::IndexOutside { index: index.0, start, end })?;
-    if compute_inclusion_root(leaf_hash, index.0 - start, end - start, proof)? == *root {
-        Ok(())
-    } else {
-        Err(MerkleError::Root)
-    }
+    ensure(compute_inclusion_root(leaf_hash, index.0 - start, end - start, proof)? == *root, MerkleError::Root)
 }
 
 /// Verifies that the tree of `old_size` is a prefix of the tree of `new_size` (RFC 9162 section 2.1.4).

@@ -1,3 +1,5 @@
+use std::ops::Range;
+
 use super::{Frontier, MerkleError, empty_root, is_subtree, left_subtree_size, node_hash};
 use crate::diagnostic::ensure;
 use crate::ids::{LeafIndex, NodeHash, TreeSize};
@@ -18,7 +20,6 @@ impl<T: NodeSource + ?Sized> NodeSource for &T {
 
 /// Why a proof cannot be made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ProveError {
     /// The requested index, size or range is invalid.
     #[error(transparent)]
@@ -70,7 +71,7 @@ pub fn prove_inclusion(nodes: &dyn NodeSource, index: LeafIndex, size: TreeSize)
 pub fn prove_subtree_inclusion(
     nodes: &dyn NodeSource,
     index: LeafIndex,
-    subtree: std::ops::Range<u64>,
+    subtree: Range<u64>,
 ) -> Result<Vec<NodeHash>, ProveError> {
     let mut start = subtree.start;
     let mut end = subtree.end;
@@ -118,7 +119,7 @@ pub fn prove_consistency(
 /// Not a subtree of that tree, or a missing node.
 pub fn prove_subtree_consistency(
     nodes: &dyn NodeSource,
-    subtree: std::ops::Range<u64>,
+    subtree: Range<u64>,
     size: TreeSize,
 ) -> Result<Vec<NodeHash>, ProveError> {
     let start = subtree.start;
@@ -147,22 +148,6 @@ pub fn prove_explicit_consistency(
     build_consistency_proof(nodes, 0..old_size.0, new_size.0, StartHashPlace::InProof)
 }
 
-/// The one or two subtrees that cover `[start, end)` with fewest surplus leaves on the left; the second may be empty.
-pub fn covering_subtrees(start: u64, end: u64) -> (std::ops::Range<u64>, std::ops::Range<u64>) {
-    if end.saturating_sub(start) <= 1 {
-        return (start..end, end..end);
-    }
-    let last = end - 1;
-    // Everything below the highest bit in which the two ends differ can be split off on the right.
-    let split = 63 - (start ^ last).leading_zeros();
-    let mask = (1u64 << split) - 1;
-    let middle = last & !mask;
-    // On the left, the tree can start where the remaining low bits of `start` begin.
-    let left_split = 64 - (!start & mask).leading_zeros();
-    let left_start = start & !((1u64 << left_split) - 1);
-    (left_start..middle, middle..end)
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum StartHashPlace {
     Omitted,
@@ -176,7 +161,7 @@ enum StartHashPlace {
 /// node's hash even if the verifier already has it.
 fn build_consistency_proof(
     nodes: &dyn NodeSource,
-    subtree: std::ops::Range<u64>,
+    subtree: Range<u64>,
     size: u64,
     mut start_hash: StartHashPlace,
 ) -> Result<Vec<NodeHash>, ProveError> {

@@ -10,9 +10,9 @@
 
 mod gate;
 mod io;
-mod lanes;
 
 use std::collections::BTreeMap;
+use std::mem;
 
 use crate::ids::{HubId, LeafIndex, TreeSize};
 use crate::limits::{FLUSH_BYTES_MAX, FLUSH_LEAVES_MAX, WRITER_OUTSTANDING_MAX, WRITER_URGENT_RESERVE};
@@ -20,7 +20,7 @@ use crate::log::checkpoint::{Checkpoint, SignedCheckpoint};
 use crate::log::key_period::LogKeyPeriod;
 use crate::log::merkle::Frontier;
 use gate::{GateVerdict, StartupGate};
-use lanes::{LaneQueues, QueuedAppend};
+use io::{LaneQueues, QueuedAppend};
 
 pub use self::gate::{
     BootId, FenceValue, GateOpenReason, Head, PeerHeadReport, UnsignedHead, WriterConfig, WriterResumeState,
@@ -431,7 +431,7 @@ impl Writer {
     }
 
     fn advance_to_fencing(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
-        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+        self.stage = match mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::Persisting(flight) if flight.flush.head == head => {
                 self.frontier = flight.flush.after.clone();
                 for ticket in &flight.flush.tickets {
@@ -449,7 +449,7 @@ impl Writer {
     }
 
     fn advance_to_signing(&mut self, now: WriterTime, head: Head, out: &mut Vec<LogWriterOutput>) {
-        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+        self.stage = match mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::Fencing(flight) if flight.flush.head == head => {
                 self.fence =
                     Some(FenceValue { generation: self.config.origin.generation(), head, boot: self.config.boot });
@@ -466,7 +466,7 @@ impl Writer {
         note: SignedCheckpoint,
         out: &mut Vec<LogWriterOutput>,
     ) {
-        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+        self.stage = match mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::Signing(flight) if self.is_valid_checkpoint_for_head(&note, flight.flush.head) => {
                 out.push(LogWriterOutput::PersistNote(note.clone()));
                 FlushStage::PersistingNote(InFlightFlush { retry_at: None, ..flight }, note)
@@ -492,7 +492,7 @@ impl Writer {
     }
 
     fn finish_and_announce_flush(&mut self, head: Head, out: &mut Vec<LogWriterOutput>) {
-        self.stage = match std::mem::replace(&mut self.stage, FlushStage::Idle) {
+        self.stage = match mem::replace(&mut self.stage, FlushStage::Idle) {
             FlushStage::PersistingNote(flight, note) if flight.flush.head == head => {
                 self.signed = Some(head);
                 for ticket in &flight.flush.tickets {

@@ -49,8 +49,7 @@ use crate::membership::digest::roster_digest;
 use crate::membership::proven_leaf::PROVEN_LEAF_BYTES_MAX;
 use crate::membership::roster::{RosterBody, SignedRoster};
 use crate::membership::snapshot::VerifiedRoster;
-use crate::membership::twins::{RosterConflictEvidence, SameVersionRosters};
-use crate::membership::verify::{RosterError, verify_at_position};
+use crate::membership::verify::{RosterConflictEvidence, RosterError, SameVersionRosters, verify_at_position};
 use crate::signing::SignatureVerifier;
 
 /// Upper bound on the encoded size of an officer's signature or a root endorsement.

@@ -24,8 +24,7 @@ use crate::limits::ROSTER_CHAIN_BYTES_MAX;
 use crate::membership::roster::SignedRoster;
 use crate::membership::snapshot::VerifiedRoster;
 use crate::membership::summary::RosterSummary;
-use crate::membership::twins::SameVersionRosters;
-use crate::membership::verify::verify_with_authority;
+use crate::membership::verify::{SameVersionRosters, verify_with_authority};
 use crate::signing::SignatureVerifier;
 
 /// A chain is abridged once it holds more versions than this in memory.

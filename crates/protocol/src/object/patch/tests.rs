@@ -1,4 +1,8 @@
+use proptest::collection::vec;
+use proptest::proptest;
+
 use super::{Patch, PatchBase, PatchStep, PatchTarget, is_patch};
+use super::{Step, diff};
 use crate::codec::CodecError;
 use crate::ids::{LeafIndex, ObjectUuid, ObjectVersion, UnixSeconds};
 use crate::limits::OBJECT_BYTES_MAX;
@@ -114,4 +118,28 @@ fn a_wrong_base_and_invalid_steps_give_nothing() {
 
     patch.target.bytes = OBJECT_BYTES_MAX + 1;
     assert!(matches!(Patch::from_bytes(&patch.to_bytes()), Err(CodecError::TooLarge { .. })));
+}
+
+#[test]
+fn an_insertion_a_removal_and_a_move_each_cost_a_few_steps() {
+    let steps = |new: &str| diff("abcdef".chars(), new.chars());
+    assert_eq!(steps("abcXYdef"), [Step::Copy(0..3), Step::Insert(3..5), Step::Copy(3..6)]);
+    assert_eq!(steps("abef"), [Step::Copy(0..2), Step::Copy(4..6)]);
+    assert_eq!(steps("defabc"), [Step::Copy(3..6), Step::Copy(0..3)]);
+    assert_eq!(diff("aaa".chars(), "aaaa".chars()), [Step::Copy(0..3), Step::Insert(3..4)]);
+}
+
+proptest! {
+    #[test]
+    fn the_steps_give_the_new_sequence_and_copy_nothing_twice(base in vec(0u8..9, 0..30), new in vec(0u8..9, 0..30)) {
+        let mut unused: Vec<Option<u8>> = base.iter().copied().map(Some).collect();
+        let mut built: Vec<u8> = Vec::new();
+        for step in diff(&base, &new) {
+            match step {
+                Step::Copy(range) => built.extend(unused[range].iter_mut().map(|item| item.take().unwrap())),
+                Step::Insert(range) => built.extend(&new[range]),
+            }
+        }
+        assert_eq!(built, new);
+    }
 }

@@ -10,7 +10,6 @@ use crate::object::layout::ObjectError;
 
 /// Why a payload is not what the originator published.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ViewError {
     /// Not canonical, or of another shape.
     #[error("view payload cannot be read")]

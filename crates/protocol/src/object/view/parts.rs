@@ -4,6 +4,7 @@
 //! salt, so its bytes are the same in every version and copy that shows the same fields.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::io::{self, Cursor, Read};
 use std::ops::Range;
 
@@ -76,15 +77,15 @@ impl ViewProof {
 
     fn decode_full_part(&self) -> Option<FullPart> {
         match self.entries.first()? {
-            (FULL, part) => minicbor::decode(part).ok(),
-            (TREE_FULL, part) => minicbor::decode(part).ok().map(FullPart::with_seed_tree),
+            (FULL, part) => decode(part).ok(),
+            (TREE_FULL, part) => decode(part).ok().map(FullPart::with_seed_tree),
             _ => None,
         }
     }
 }
 
-impl std::fmt::Debug for ViewProof {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Debug for ViewProof {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ViewProof({} units)", self.units)
     }
 }
@@ -139,7 +140,7 @@ fn extract_salts_and_inline_marking(
     let stripped = split_off_salts(encoded, number, &mut proof.salts)?;
     let unit = UnitBytes::parse(stripped.as_deref().unwrap_or(encoded))?;
 
-    let marking_number: u32 = minicbor::decode(unit.marking()).map_err(shape_error)?;
+    let marking_number: u32 = decode(unit.marking()).map_err(shape_error)?;
     let marking = proof.markings.get(marking_number as usize).ok_or(ViewError::MarkingTable)?;
     unit.write_with_marking(marking, out);
     Ok(())
@@ -172,7 +173,7 @@ impl UnitDecoder {
         let unit = UnitBytes::parse(bytes)?;
         let marking = self.decode_marking(unit.marking())?;
         unit.write_with_marking(&[0], &mut self.numbered);
-        Ok(minicbor::decode::<ViewUnit>(&self.numbered).map_err(shape_error)?.into_unit(marking))
+        Ok(decode::<ViewUnit>(&self.numbered).map_err(shape_error)?.into_unit(marking))
     }
 
     fn decode_marking(&mut self, encoded: &[u8]) -> Result<Marking, ViewError> {
@@ -182,7 +183,7 @@ impl UnitDecoder {
             return Ok(marking.clone());
         }
 
-        let marking: Marking = minicbor::decode(encoded).map_err(shape_error)?;
+        let marking: Marking = decode(encoded).map_err(shape_error)?;
         self.last_marking = Some((encoded.to_vec(), marking.clone()));
         Ok(marking)
     }
@@ -263,7 +264,7 @@ impl<I> JoinedView<I> {
         self.salts_read += decoder.position();
 
         let buffer = self.buffer.get_mut();
-        let mut unit: ViewUnit = minicbor::decode(buffer).map_err(shape_error)?;
+        let mut unit: ViewUnit = decode(buffer).map_err(shape_error)?;
         ensure(unit.leaves.len() == salts.leaves.len(), ViewError::Form)?;
         unit.opening = salts.opening;
         for (leaf, opened) in unit.leaves.iter_mut().zip(salts.leaves) {

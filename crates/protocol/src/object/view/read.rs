@@ -150,7 +150,7 @@ impl ParsedView {
             _ => return Err(ViewError::Form),
         };
 
-        if root == share.object_root { Ok(()) } else { Err(ViewError::Root) }
+        ensure(root == share.object_root, ViewError::Root)
     }
 
     /// Rebuilds the tree of an unredacted copy, checks its size against `share`, and returns its root.

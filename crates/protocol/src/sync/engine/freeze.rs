@@ -327,7 +327,7 @@ fn advance_to_next_peer(frozen: &mut FrozenLogState, peers: &[HubId], step: &Ste
     Some(peer)
 }
 
-impl super::mirror::Mirror {
+impl Mirror {
     /// Keeps only the latest evidence per accused log, because honest hubs report the earliest fork last.
     fn queue_evidence(&mut self, share: &EvidenceShare) {
         if self.pending_evidence.len() < UNJUDGED_MAX || self.pending_evidence.contains_key(&share.log) {

@@ -25,7 +25,7 @@ pub(super) struct Mirror {
     pub(super) frontier: Frontier,
     pub(super) head: Option<Arc<SignedCheckpoint>>,
     /// The newest checkpoint whose leaves are all stored.
-    pub(super) complete: Option<Arc<SignedCheckpoint>>,
+    complete: Option<Arc<SignedCheckpoint>>,
     /// The largest log size announced so far. Only announcements above it are forwarded, which suppresses duplicates.
     pub(super) announced: TreeSize,
     pub(super) bucket: SyncTokenBucket,

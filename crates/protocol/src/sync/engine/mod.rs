@@ -17,12 +17,12 @@ use std::sync::Arc;
 
 use indexmap::IndexMap;
 
-use self::mirror::{FrozenLogState, Mirror, SyncTokenBucket};
 use crate::ids::{HubId, LogId, TreeSize, UnixSeconds};
 use crate::log::checkpoint::SignedCheckpoint;
 use crate::signing::SignatureVerifier;
 use crate::sync::directory::LogDirectory;
 use crate::sync::steady::SteadyClock;
+use mirror::{FrozenLogState, Mirror, SyncTokenBucket};
 
 pub use self::heads::INQUIRY_STALL_S;
 pub use self::io::{

@@ -18,12 +18,13 @@ use cresset_protocol::membership::enrolment::{
     DESIGNATION, EnrolmentBody, EnrolmentRequest, PossessionProofs, VettingEvidence, possession_bytes,
 };
 use cresset_protocol::membership::proven_leaf::ProvenLeaf;
-use cresset_protocol::membership::renewal::{NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest};
+use cresset_protocol::membership::renewal::{
+    NextLogKeys, RenewalBody, RenewalPossession, RenewalRequest, SuccessionRequest,
+};
 use cresset_protocol::membership::roster::{
     EncryptionKeyEntry, Endpoint, HubEntry, HubStatus, LogEntry, Officer, PqCustody, RosterBody, RosterSignature,
     SignedRoster, VersionRange,
 };
-use cresset_protocol::membership::succession::SuccessionRequest;
 use cresset_protocol::membership::verify::verify_founding;
 use cresset_protocol::signing::{
     LogKeys, LogSignatures, MlDsa65PublicKey, MlDsa65Signature, MlDsa87PublicKey, MlDsa87Signature, OfficerKeys,

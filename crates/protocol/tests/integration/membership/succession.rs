@@ -5,7 +5,7 @@ use cresset_protocol::ids::{ConsortiumId, Country, HubId, LogId, UnixSeconds};
 use cresset_protocol::limits::{CLOCK_SKEW_SECONDS_MAX, ENROLMENT_SECONDS_MAX};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::VerifiedRoster;
-use cresset_protocol::membership::succession::{SuccessionError, SuccessionRequest};
+use cresset_protocol::membership::renewal::{SuccessionError, SuccessionRequest};
 use cresset_protocol::membership::verify::{check_unsigned, verify_next};
 
 use super::fixtures::*;

@@ -5,8 +5,7 @@ use cresset_protocol::ids::{HubId, PolicyDigest, RosterDigest, RosterVersion};
 use cresset_protocol::membership::chain::RosterAcceptance;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody, SignedRoster};
-use cresset_protocol::membership::twins::RosterConflictEvidence;
-use cresset_protocol::membership::verify::{RosterError, verify_next};
+use cresset_protocol::membership::verify::{RosterConflictEvidence, RosterError, verify_next};
 use cresset_protocol::membership::{RosterChain, RosterFile, VerifiedRoster};
 
 use super::fixtures::*;

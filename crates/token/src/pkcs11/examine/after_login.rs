@@ -3,12 +3,11 @@
 use std::time::{Duration, Instant};
 
 use super::TokenCheck;
-use crate::ec_point::PointEncoding;
-use crate::error::KeyStoreError;
+use crate::error::{KeyStoreError, Result};
 use crate::keystore::{KeyName, KeyStore};
 use crate::pin::Pin;
 use crate::pkcs11::Pkcs11KeyStore;
-use crate::pkcs11::keys::{DOCTOR_WRAP, SOFTWARE_KEYS, WRAP};
+use crate::pkcs11::keys::{DOCTOR_WRAP, PointEncoding, SOFTWARE_KEYS, WRAP};
 use crate::pkcs11::profile::{DeviceProfile, GcmNonce, OptionalAttribute, WrappingChoice};
 use crate::pkcs11::wrapping::wrapping_method;
 use crate::settings::Pkcs11Config;
@@ -102,7 +101,7 @@ fn report_changed_settings(configured: &DeviceProfile, tested: &DeviceProfile) -
     ))
 }
 
-fn cleanup_result_to_check(cleanup: Result<(), KeyStoreError>) -> TokenCheck {
+fn cleanup_result_to_check(cleanup: Result<()>) -> TokenCheck {
     match cleanup {
         Ok(()) => TokenCheck::ok("cleaning up", "the test keys were destroyed"),
         Err(error) => TokenCheck::warn(
@@ -114,7 +113,7 @@ fn cleanup_result_to_check(cleanup: Result<(), KeyStoreError>) -> TokenCheck {
 }
 
 impl TestKeyNames {
-    fn new() -> Result<Self, KeyStoreError> {
+    fn new() -> Result<Self> {
         Ok(Self {
             p384: KeyName::new("doctor-p384")?,
             wrapping: KeyName::new(DOCTOR_WRAP)?,
@@ -128,7 +127,7 @@ impl TestKeyNames {
     }
 
     /// Tries every key, even after an error.
-    fn destroy_test_keys(&self, store: &Pkcs11KeyStore) -> Result<(), KeyStoreError> {
+    fn destroy_test_keys(&self, store: &Pkcs11KeyStore) -> Result<()> {
         self.all().map(|name| store.destroy(name)).into_iter().collect()
     }
 }
@@ -156,7 +155,7 @@ fn test_p384_keys(store: &mut Pkcs11KeyStore, name: &KeyName) -> TokenCheck {
 }
 
 /// Generates a P-384 key. Returns the encoding of its public point, and its signatures per second.
-fn generate_and_time_p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<(PointEncoding, f64), KeyStoreError> {
+fn generate_and_time_p384(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<(PointEncoding, f64)> {
     generate_adjusting_profile(store, name, &[OptionalAttribute::Derive], |store| store.generate_p384(name).map(drop))?;
 
     let encoding = store.token.run_and_record_health(|call| call.detect_point_encoding(name))?;
@@ -221,8 +220,8 @@ fn generate_adjusting_profile(
     store: &mut Pkcs11KeyStore,
     name: &KeyName,
     optional: &[OptionalAttribute],
-    generate: impl Fn(&Pkcs11KeyStore) -> Result<(), KeyStoreError>,
-) -> Result<(), KeyStoreError> {
+    generate: impl Fn(&Pkcs11KeyStore) -> Result<()>,
+) -> Result<()> {
     let Err(first_error) = generate(store) else { return Ok(()) };
     store.token.end_backoff();
     store.destroy(name)?;
@@ -238,7 +237,7 @@ fn generate_adjusting_profile(
 
 /// Tries the profile as it is, then each nonce mode, then derived keys. Leaves what works in the profile, and returns
 /// the method.
-fn switch_to_working_wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
+fn switch_to_working_wrapping(store: &mut Pkcs11KeyStore, name: &KeyName) -> Result<&'static str> {
     let first_error = match test_wrapping_round_trip(store, name) {
         Ok(method) => return Ok(method),
         Err(error) => error,
@@ -278,7 +277,7 @@ fn test_vendor_keys(store: &Pkcs11KeyStore, unsupported: &KeyStoreError) -> Toke
 }
 
 /// Wraps and unwraps a test secret, and returns the method.
-fn test_wrapping_round_trip(store: &Pkcs11KeyStore, name: &KeyName) -> Result<&'static str, KeyStoreError> {
+fn test_wrapping_round_trip(store: &Pkcs11KeyStore, name: &KeyName) -> Result<&'static str> {
     let wrapped = store.wrap(name, MESSAGE, &[7; 32])?;
     store.unwrap(name, MESSAGE, &wrapped).map(|_| wrapping_method(&wrapped))
 }
@@ -312,7 +311,7 @@ fn check_signing_rate(check: &'static str, finding: String, rate: f64) -> TokenC
     TokenCheck::ok(check, finding)
 }
 
-fn measure_signing_rate(sign: impl Fn() -> Result<(), KeyStoreError>) -> Result<f64, KeyStoreError> {
+fn measure_signing_rate(sign: impl Fn() -> Result<()>) -> Result<f64> {
     let began = Instant::now();
     let mut signatures = 0;
     while signatures < ENOUGH && began.elapsed() < COUNTING {

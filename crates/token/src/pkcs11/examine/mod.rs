@@ -1,23 +1,28 @@
-//! Token diagnostics: checks the reported capabilities, then logs in once and tests temporary keys.
+//! Token diagnostics: checks the capabilities that a token reports without a login, then logs in once and tests
+//! temporary keys.
 
 mod after_login;
-mod before_login;
 mod check;
 
 use std::path::Path;
 use std::sync::Arc;
 
-use cryptoki::slot::{Slot, TokenInfo};
+use cryptoki::error::Error;
+use cryptoki::mechanism::MechanismType;
+use cryptoki::slot::{Limit, Slot, TokenInfo};
 
+use super::TokenCapabilities;
+use super::fault::module_error_name;
+use super::module::ModuleGuard;
+use super::profile::DeviceProfile;
 use crate::error::KeyStoreError;
 use crate::pin::{Pin, PinSource, PromptSource};
 use crate::pkcs11::fault::{AttemptError, AttemptResult};
 use crate::pkcs11::login::find_token_slot;
-use crate::pkcs11::module::{Module, ModuleGuard};
-use crate::pkcs11::profile::DeviceProfile;
+use crate::pkcs11::module::Module;
 use crate::settings::{Pkcs11Config, TokenSelector};
 
-pub use self::check::{TokenCheck, TokenCheckStatus};
+pub use check::{TokenCheck, TokenCheckStatus};
 
 /// A token under examination.
 pub struct TokenDiagnostics {
@@ -60,7 +65,7 @@ impl TokenDiagnostics {
             _ => Err(fault),
         });
         let slot = slot.map_err(AttemptError::into_error)?;
-        before_login::run_checks(&entered, slot, &self.profile).map_err(|error| AttemptError::from(error).into_error())
+        run_checks(&entered, slot, &self.profile).map_err(|error| AttemptError::from(error).into_error())
     }
 
     /// Logs in, once, and lets the token make, use and destroy keys whose names begin with `doctor-`.
@@ -110,4 +115,206 @@ fn select_uninitialised_token(module: &ModuleGuard<'_>, empty: &[(Slot, TokenInf
         Some(slot) => Ok(TokenSelector::Slot(slot.id())),
         None => Err(AttemptError::Final(KeyStoreError::NoToken { selector: "this module".into() })),
     }
+}
+
+/// Size of a P-384 key as mechanisms count it.
+const P384_BITS: usize = 384;
+
+/// Checks whether the hardware token in `slot` suits a hub, from what its PKCS#11 library (the module) reports.
+/// Returns one finding for each check, for `token doctor` to show.
+///
+/// This needs no login, so it cannot use up a try of the PIN. `profile` has our settings for this kind of device.
+fn run_checks(guard: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Vec<TokenCheck>, Error> {
+    let mut checks = vec![check_module_is_tested(guard, profile)?];
+    if !guard.pkcs11().get_slot_info(slot)?.token_present() {
+        let finding = format!("slot {} is listed without its token", slot.id());
+        checks.push(TokenCheck::fail("token", finding, "unlock the device, or wait until it has started"));
+        return Ok(checks);
+    }
+
+    // A failed query becomes a finding of its own, so that the remaining checks still run.
+    match guard.pkcs11().get_token_info(slot) {
+        Ok(token) if token.token_initialized() => {
+            checks.extend([
+                check_token_initialised_and_writable(slot, &token),
+                check_unattended_login_possible(&token),
+                check_session_limit(&token, profile),
+            ]);
+        }
+        Ok(token) => {
+            // Stop here: some modules list no algorithms for an uninitialised token, so further findings would mislead.
+            checks.push(check_token_initialised_and_writable(slot, &token));
+            return Ok(checks);
+        }
+        Err(error) => checks.push(failed_call_to_check("token", "C_GetTokenInfo", slot, &error)),
+    }
+
+    checks.extend(check_mechanisms(guard, slot, profile)?);
+    Ok(checks)
+}
+
+/// Checks the algorithms that the token offers for classical signatures (P-384), encryption of secrets (wrapping),
+/// and post-quantum signatures (ML-DSA).
+fn check_mechanisms(guard: &ModuleGuard<'_>, slot: Slot, profile: &DeviceProfile) -> Result<Vec<TokenCheck>, Error> {
+    let mechanisms = match guard.pkcs11().get_mechanism_list(slot) {
+        Ok(mechanisms) => mechanisms,
+        Err(error) => return Ok(vec![failed_call_to_check("mechanisms", "C_GetMechanismList", slot, &error)]),
+    };
+
+    let p384 = check_p384_support(guard, slot, &mechanisms)
+        .unwrap_or_else(|error| failed_call_to_check("p-384", "C_GetMechanismInfo", slot, &error));
+    let wrapping = check_wrapping_support(&mechanisms, profile);
+    let ml_dsa = check_ml_dsa_support(TokenCapabilities::detect(guard, slot, profile)?);
+    Ok(vec![p384, wrapping, ml_dsa])
+}
+
+fn failed_call_to_check(check: &'static str, function: &str, slot: Slot, error: &Error) -> TokenCheck {
+    let finding = format!("{function} failed for slot {}: {}", slot.id(), module_error_name(error));
+    TokenCheck::fail(check, finding, "check the device's own log, or try a newer version of its module")
+}
+
+fn check_module_is_tested(entered: &ModuleGuard<'_>, profile: &DeviceProfile) -> Result<TokenCheck, Error> {
+    let library = entered.pkcs11().get_library_info()?;
+    let finding = format!(
+        "{} {} {}, PKCS#11 {}; profile `{}`",
+        library.manufacturer_id().trim(),
+        library.library_description().trim(),
+        library.library_version(),
+        library.cryptoki_version(),
+        profile.name
+    );
+
+    Ok(if profile.tested {
+        TokenCheck::ok("module", finding)
+    } else {
+        TokenCheck::warn(
+            "module",
+            finding,
+            "Cresset has not been tested with this device: test a ceremony, a restart and a failure before you rely on it",
+        )
+    })
+}
+
+fn check_token_initialised_and_writable(slot: Slot, token: &TokenInfo) -> TokenCheck {
+    let finding = format!(
+        "`{}`, {} {}, serial {}, in slot {}",
+        token.label().trim(),
+        token.manufacturer_id().trim(),
+        token.model().trim(),
+        token.serial_number().trim(),
+        slot.id()
+    );
+
+    if !token.token_initialized() {
+        let remedy = "initialise it with `cresset-pki token init`";
+        return TokenCheck::fail("token", format!("empty, in slot {}", slot.id()), remedy);
+    }
+    if token.write_protected() {
+        let remedy = "remove the write protection, so that keys can be generated";
+        return TokenCheck::fail("token", format!("{finding}: write-protected"), remedy);
+    }
+    TokenCheck::ok("token", finding)
+}
+
+/// Checks that an unattended login is possible. PKCS#11 reports the remaining attempts only as three flags, not as
+/// a number.
+fn check_unattended_login_possible(token: &TokenInfo) -> TokenCheck {
+    const BY_HAND: &str = "log in once by hand, with the right PIN: Cresset does not risk the last try";
+
+    if !token.user_pin_initialized() {
+        TokenCheck::fail("pin", "the token has no user PIN yet", "set one with the security officer's PIN")
+    } else if token.user_pin_locked() {
+        TokenCheck::fail("pin", "locked", "unlock it with the device's own tools and the security officer's PIN")
+    } else if token.user_pin_final_try() {
+        TokenCheck::fail("pin", "one try left before it locks", BY_HAND)
+    } else if token.user_pin_to_be_changed() {
+        TokenCheck::fail("pin", "must be changed before use", "change it with the device's own tools")
+    } else if token.protected_authentication_path() {
+        TokenCheck::fail(
+            "pin",
+            "must be entered on the device's PIN pad",
+            "Cresset logs in unattended: configure the device to accept a PIN from software",
+        )
+    } else if token.user_pin_count_low() {
+        TokenCheck::warn("pin", "a wrong PIN was entered since the last login", "the next successful login clears this")
+    } else {
+        TokenCheck::ok("pin", "set; no failed login is recorded")
+    }
+}
+
+/// Checks the token's session limit. One extra session is needed, which stays open to keep the login.
+fn check_session_limit(token: &TokenInfo, profile: &DeviceProfile) -> TokenCheck {
+    let wanted = u64::from(profile.sessions) + 1;
+    match token.max_rw_session_count() {
+        Limit::Max(limit) if limit < 2 => TokenCheck::fail(
+            "sessions",
+            format!("{limit} at a time"),
+            "Cresset needs two sessions: one to stay logged in and one for operations",
+        ),
+        Limit::Max(limit) if limit < wanted => TokenCheck::warn(
+            "sessions",
+            format!("the token allows {limit} concurrent sessions, but Cresset would use {wanted}"),
+            "set `sessions` in the configuration to one less than the token has",
+        ),
+        Limit::Max(limit) => TokenCheck::ok("sessions", format!("{limit} at a time")),
+        Limit::Infinite | Limit::Unavailable => TokenCheck::ok("sessions", "no limit reported"),
+    }
+}
+
+fn check_p384_support(entered: &ModuleGuard<'_>, slot: Slot, listed: &[MechanismType]) -> Result<TokenCheck, Error> {
+    const NEEDED: [(MechanismType, &str); 2] =
+        [(MechanismType::ECC_KEY_PAIR_GEN, "CKM_EC_KEY_PAIR_GEN"), (MechanismType::ECDSA, "CKM_ECDSA")];
+    const OTHER_DEVICE: &str = "TLS, log and officer keys require P-384: use another device or firmware";
+    if let Some(missing) = describe_missing_mechanisms(listed, &NEEDED) {
+        return Ok(TokenCheck::fail("p-384", format!("no {missing}"), OTHER_DEVICE));
+    }
+
+    for (mechanism, name) in NEEDED {
+        let max_bits = entered.pkcs11().get_mechanism_info(slot, mechanism)?.max_key_size();
+        // Some modules report no key sizes.
+        if max_bits != 0 && max_bits < P384_BITS {
+            return Ok(TokenCheck::fail("p-384", format!("{name} supports at most {max_bits} bits"), OTHER_DEVICE));
+        }
+    }
+    Ok(TokenCheck::ok("p-384", "CKM_EC_KEY_PAIR_GEN, CKM_ECDSA"))
+}
+
+/// Only warns, because mechanism lists are unreliable. The test after the login decides.
+fn check_wrapping_support(listed: &[MechanismType], profile: &DeviceProfile) -> TokenCheck {
+    const AES: [(MechanismType, &str); 3] = [
+        (MechanismType::AES_GCM, "CKM_AES_GCM"),
+        (MechanismType::AES_CBC, "CKM_AES_CBC"),
+        (MechanismType::AES_ECB, "CKM_AES_ECB"),
+    ];
+    const ECDH: [(MechanismType, &str); 1] = [(MechanismType::ECDH1_DERIVE, "CKM_ECDH1_DERIVE")];
+
+    let usable: &[(MechanismType, &str)] = if profile.wrapping_secret.is_some() { &ECDH } else { &AES };
+    let found: Vec<_> =
+        usable.iter().filter(|(mechanism, _)| listed.contains(mechanism)).map(|(_, name)| *name).collect();
+    if found.is_empty() {
+        let remedy = "hubs and officers need AES, or ECDH and a profile with `wrapping_secret`";
+        return TokenCheck::warn(
+            "wrapping",
+            format!("no {}", describe_missing_mechanisms(listed, usable).unwrap_or_default()),
+            remedy,
+        );
+    }
+    TokenCheck::ok("wrapping", found.join(", "))
+}
+
+fn check_ml_dsa_support(abilities: TokenCapabilities) -> TokenCheck {
+    if abilities.ml_dsa {
+        return TokenCheck::ok("ml-dsa", "on the token; the roster says `pq: token`");
+    }
+    TokenCheck::warn(
+        "ml-dsa",
+        "not on this token: ML-DSA keys are kept in files that the token encrypts, and the roster says `pq: software`",
+        "set `software_keys` in the configuration to a directory; a token with ML-DSA is better",
+    )
+}
+
+fn describe_missing_mechanisms(listed: &[MechanismType], needed: &[(MechanismType, &str)]) -> Option<String> {
+    let missing: Vec<_> =
+        needed.iter().filter(|(mechanism, _)| !listed.contains(mechanism)).map(|(_, name)| *name).collect();
+    (!missing.is_empty()).then(|| missing.join(", no "))
 }

@@ -1,18 +1,77 @@
-//! A directory of key files: private to its owner, written atomically, one file per key. The files are plaintext in a file
-//! store, and wrapped in a token store.
+//! Keys in files: for hubs without a token, for tests and for exercises. Their directory is private to its owner, and
+//! has one atomically written file per key.
+//!
+//! The files are plaintext in a file store, and wrapped in a token store.
 
 use std::collections::BTreeMap;
-use std::fs::{DirBuilder, File, OpenOptions, Permissions};
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, Permissions};
 use std::io::{ErrorKind, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use cresset_protocol::membership::roster::PqCustody;
+use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
-use crate::error::KeyStoreError;
-use crate::keystore::{KeyKind, KeyName};
-use crate::software::{SoftwareKey, generate_secret};
+use crate::error::{KeyStoreError, Result};
+use crate::keystore::{self, KeyKind, KeyName, KeyStore};
+use crate::software::{SoftwareKey, WrappedParts, check_wrap_lengths, generate_secret};
+
+/// A directory of key files. Keys once used stay in memory, so a key that another process destroys works until restart.
+///
+/// Losing the directory loses the keys. Whoever can read it holds them: nothing but file permissions protects it.
+pub struct FileKeyStore {
+    files: KeyFiles,
+}
+
+impl FileKeyStore {
+    /// Opens a directory, creating it with mode 0700 when absent.
+    ///
+    /// # Errors
+    /// [`KeyStoreError::Permissions`] when others may enter it, [`KeyStoreError::File`] when it cannot be used.
+    pub fn open(directory: impl AsRef<Path>) -> Result<Self> {
+        Ok(Self { files: KeyFiles::open(directory.as_ref())? })
+    }
+}
+
+impl KeyStore for FileKeyStore {
+    fn pq_custody(&self) -> PqCustody {
+        PqCustody::Software
+    }
+
+    fn generate(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>> {
+        self.files.generate_and_store_key(name, kind, Ok)?;
+        if kind == KeyKind::Wrapping { Ok(Vec::new()) } else { self.public_key(name, kind) }
+    }
+
+    fn public_key(&self, name: &KeyName, kind: KeyKind) -> Result<Vec<u8>> {
+        self.files.load_key(name, kind, Ok)?.public_key().ok_or_else(|| wrong_kind_error(name, kind))
+    }
+
+    fn sign(&self, name: &KeyName, kind: KeyKind, message: &[u8]) -> Result<Vec<u8>> {
+        let raw = self.files.load_key(name, kind, Ok)?.sign(message).ok_or_else(|| wrong_kind_error(name, kind))??;
+        keystore::verify_signature(name, kind, &self.public_key(name, kind)?, message, &raw)
+    }
+
+    fn wrap(&self, name: &KeyName, context: &[u8], secret: &[u8]) -> Result<Vec<u8>> {
+        check_wrap_lengths(context, secret)?;
+        let key = self.files.load_key(name, KeyKind::Wrapping, Ok)?;
+        key.wrap(context, secret).ok_or_else(|| wrong_kind_error(name, KeyKind::Wrapping))?
+    }
+
+    fn unwrap(&self, name: &KeyName, context: &[u8], wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+        let parts = WrappedParts::parse(wrapped)?;
+        let key = self.files.load_key(name, KeyKind::Wrapping, Ok)?;
+        key.unwrap(context, &parts)
+            .ok_or_else(|| wrong_kind_error(name, KeyKind::Wrapping))?
+            .ok_or_else(|| KeyStoreError::NotAuthentic { name: name.as_str().to_owned() })
+    }
+
+    fn destroy(&self, name: &KeyName) -> Result<()> {
+        self.files.destroy(name)
+    }
+}
 
 pub(crate) struct KeyFiles {
     directory: KeyDirectory,
@@ -20,16 +79,16 @@ pub(crate) struct KeyFiles {
 }
 
 /// Key material, which is wiped from memory when dropped.
-pub(crate) type KeyBytesResult = Result<Zeroizing<Vec<u8>>, KeyStoreError>;
+pub(crate) type KeyBytesResult = Result<Zeroizing<Vec<u8>>>;
 
 impl KeyFiles {
-    pub(crate) fn open(directory: &Path) -> Result<Self, KeyStoreError> {
+    pub(crate) fn open(directory: &Path) -> Result<Self> {
         Ok(Self { directory: KeyDirectory::open_or_create(directory)?, loaded: Mutex::default() })
     }
 
     /// Whether the directory exists and holds a key file. Creates nothing.
-    pub(crate) fn has_keys_in(directory: &Path) -> Result<bool, KeyStoreError> {
-        match std::fs::read_dir(directory) {
+    pub(crate) fn has_keys_in(directory: &Path) -> Result<bool> {
+        match fs::read_dir(directory) {
             Ok(entries) => Ok(entries.flatten().any(|entry| entry.path().extension().is_some_and(|end| end == "key"))),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
             Err(source) => Err(KeyStoreError::File { path: directory.to_owned(), source }),
@@ -42,7 +101,7 @@ impl KeyFiles {
         name: &KeyName,
         kind: KeyKind,
         seal: impl FnOnce(Zeroizing<Vec<u8>>) -> KeyBytesResult,
-    ) -> Result<(), KeyStoreError> {
+    ) -> Result<()> {
         let content = seal(generate_secret(kind)?)?;
         let lock = self.directory.lock()?;
         self.directory.create_key_file(&lock, name, kind, &content)
@@ -54,8 +113,8 @@ impl KeyFiles {
         name: &KeyName,
         kind: KeyKind,
         unseal: impl FnOnce(Zeroizing<Vec<u8>>) -> KeyBytesResult,
-    ) -> Result<Arc<SoftwareKey>, KeyStoreError> {
-        if let Some((found, key)) = self.loaded.lock().unwrap_or_else(PoisonError::into_inner).get(name) {
+    ) -> Result<Arc<SoftwareKey>> {
+        if let Some((found, key)) = self.loaded.lock().get(name) {
             return if *found == kind { Ok(Arc::clone(key)) } else { Err(wrong_kind_error(name, kind)) };
         }
         if self.directory.find_key_kind(name)?.is_some_and(|found| found != kind) {
@@ -66,19 +125,19 @@ impl KeyFiles {
         let key = SoftwareKey::from_secret(kind, &secret)
             .ok_or_else(|| KeyStoreError::BadKeyFile { path: self.directory.key_path(name, kind) })?;
         let key = Arc::new(key);
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner).insert(name.clone(), (kind, Arc::clone(&key)));
+        self.loaded.lock().insert(name.clone(), (kind, Arc::clone(&key)));
         Ok(key)
     }
 
     /// Whether there is a key of that name, of any kind.
-    pub(crate) fn contains(&self, name: &KeyName) -> Result<bool, KeyStoreError> {
+    pub(crate) fn contains(&self, name: &KeyName) -> Result<bool> {
         Ok(self.directory.find_key_kind(name)?.is_some())
     }
 
     /// Removes the key of that name, if there is one.
-    pub(crate) fn destroy(&self, name: &KeyName) -> Result<(), KeyStoreError> {
+    pub(crate) fn destroy(&self, name: &KeyName) -> Result<()> {
         let lock = self.directory.lock()?;
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
+        self.loaded.lock().remove(name);
         self.directory.overwrite_and_remove_key(&lock, name)
     }
 }
@@ -103,25 +162,25 @@ struct WriteLock {
 
 impl KeyDirectory {
     /// Opens the directory, creating it when absent; refuses one that others may enter.
-    fn open_or_create(path: &Path) -> Result<Self, KeyStoreError> {
+    fn open_or_create(path: &Path) -> Result<Self> {
         match DirBuilder::new().mode(0o700).create(path) {
             Ok(()) => {}
             Err(e) if e.kind() == ErrorKind::AlreadyExists => {}
             Err(source) => return Err(file_error(path, source)),
         }
-        check_owner_only_permissions(path, &std::fs::metadata(path).map_err(|e| file_error(path, e))?)?;
+        check_owner_only_permissions(path, &fs::metadata(path).map_err(|e| file_error(path, e))?)?;
         Ok(Self { path: path.to_owned() })
     }
 
     /// Waits for the exclusive right to create and remove keys.
-    fn lock(&self) -> Result<WriteLock, KeyStoreError> {
+    fn lock(&self) -> Result<WriteLock> {
         let path = self.path.join(LOCK_FILE);
         let file = owner_only_options().create(true).open(&path).map_err(|e| file_error(&path, e))?;
         file.lock().map_err(|e| file_error(&path, e))?;
         Ok(WriteLock { _file: file })
     }
 
-    fn find_key_kind(&self, name: &KeyName) -> Result<Option<KeyKind>, KeyStoreError> {
+    fn find_key_kind(&self, name: &KeyName) -> Result<Option<KeyKind>> {
         for kind in KeyKind::ALL {
             let path = self.key_path(name, kind);
             if path.try_exists().map_err(|e| file_error(&path, e))? {
@@ -132,7 +191,7 @@ impl KeyDirectory {
     }
 
     /// Reads a key file, refusing one that others may read.
-    fn read(&self, name: &KeyName, kind: KeyKind) -> Result<Zeroizing<Vec<u8>>, KeyStoreError> {
+    fn read(&self, name: &KeyName, kind: KeyKind) -> Result<Zeroizing<Vec<u8>>> {
         let path = self.key_path(name, kind);
         let file = File::open(&path).map_err(|e| match e.kind() {
             ErrorKind::NotFound => KeyStoreError::NotFound { name: name.as_str().to_owned() },
@@ -151,13 +210,7 @@ impl KeyDirectory {
     }
 
     /// Writes a new key file so that after a crash it is there entirely or not at all.
-    fn create_key_file(
-        &self,
-        _lock: &WriteLock,
-        name: &KeyName,
-        kind: KeyKind,
-        secret: &[u8],
-    ) -> Result<(), KeyStoreError> {
+    fn create_key_file(&self, _lock: &WriteLock, name: &KeyName, kind: KeyKind, secret: &[u8]) -> Result<()> {
         if self.find_key_kind(name)?.is_some() {
             return Err(KeyStoreError::AlreadyExists { name: name.as_str().to_owned() });
         }
@@ -170,15 +223,15 @@ impl KeyDirectory {
         file.set_permissions(Permissions::from_mode(0o600)).map_err(|e| file_error(&partial, e))?;
         file.write_all(secret).and_then(|()| file.sync_all()).map_err(|e| file_error(&partial, e))?;
 
-        std::fs::rename(&partial, &path).map_err(|e| file_error(&path, e))?;
+        fs::rename(&partial, &path).map_err(|e| file_error(&path, e))?;
         self.sync()
     }
 
     /// Removes the key file of that name. The overwriting is best effort: flash may keep old blocks.
-    fn overwrite_and_remove_key(&self, _lock: &WriteLock, name: &KeyName) -> Result<(), KeyStoreError> {
+    fn overwrite_and_remove_key(&self, _lock: &WriteLock, name: &KeyName) -> Result<()> {
         let Some(kind) = self.find_key_kind(name)? else { return Ok(()) };
         let path = self.key_path(name, kind);
-        overwrite_with_zeros(&path).and_then(|()| std::fs::remove_file(&path)).map_err(|e| file_error(&path, e))?;
+        overwrite_with_zeros(&path).and_then(|()| fs::remove_file(&path)).map_err(|e| file_error(&path, e))?;
         self.sync()
     }
 
@@ -186,7 +239,7 @@ impl KeyDirectory {
         self.path.join(format!("{}.{}.key", name.as_str(), kind.as_str()))
     }
 
-    fn sync(&self) -> Result<(), KeyStoreError> {
+    fn sync(&self) -> Result<()> {
         File::open(&self.path).and_then(|dir| dir.sync_all()).map_err(|e| file_error(&self.path, e))
     }
 }
@@ -205,7 +258,7 @@ fn owner_only_options() -> OpenOptions {
     options
 }
 
-fn check_owner_only_permissions(path: &Path, metadata: &std::fs::Metadata) -> Result<(), KeyStoreError> {
+fn check_owner_only_permissions(path: &Path, metadata: &Metadata) -> Result<()> {
     let mode = metadata.mode() & 0o7777;
     if mode & 0o077 != 0 {
         return Err(KeyStoreError::Permissions { path: path.to_owned(), mode });
