@@ -1,7 +1,5 @@
 //! Configuration: one TOML file, every key documented, unknown keys refused.
 
-mod error;
-
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::net::SocketAddr;
@@ -18,17 +16,18 @@ use cresset_hub::config::{
     ReviewConfig, StorageConfig, WithdrawalConfig,
 };
 use cresset_hub::duration::parse_seconds;
-use cresset_hub::review::quality::QualityChecks;
+use cresset_hub::review::quality::{LoadWarningListsError, QualityChecks};
 use cresset_interop::{KnownFeed, KnownFeeds};
 use cresset_misp::connector::{ConnectorConfig, FeedConfig, ServerConfig};
-use cresset_policy::detectors::{AssetIndex, Detectors, NationalSources, NetworkTable};
+use cresset_policy::detectors::{
+    AssetIndex, Detectors, InternalAssetError, NationalSources, NetworkTable, NetworkTableError,
+};
 use cresset_token::pin::PromptSource;
 use cresset_token::{KeyStoreConfig, PinSource};
 use serde::Deserialize;
+use thiserror::Error;
 
 use crate::timestamps::{AuthorityClient, TimestampConfig};
-
-pub(crate) use error::ConfigError;
 
 pub(crate) const DEFAULT_PATH: &str = "/etc/cresset/cresset.toml";
 
@@ -503,6 +502,54 @@ fn collect_paths_mut(config: &mut Config) -> Vec<&mut PathBuf> {
 fn find_repeated_name<'a>(mut names: impl Iterator<Item = &'a String>) -> Option<String> {
     let mut seen = BTreeSet::new();
     names.find(|name| !seen.insert(*name)).cloned()
+}
+
+#[derive(Debug, Error)]
+pub(crate) enum ConfigError {
+    #[error("the warning lists of [publish] cannot be used")]
+    Warninglists(#[source] LoadWarningListsError),
+    #[error(transparent)]
+    Notify(#[from] cresset_notify::ConfigError),
+    #[error(transparent)]
+    Proxy(#[from] cresset_network::proxy::ProxyError),
+    #[error("[timestamps] cannot be used")]
+    Timestamps(#[source] cresset_gateway::outbound::OutboundError),
+    #[error("{0}")]
+    Exploited(String),
+    #[error("{0}")]
+    Reference(String),
+    #[error("{0}")]
+    List(String),
+    #[error("[[siem]] `{name}` cannot be used")]
+    Siem { name: String, source: cresset_siem::SiemError },
+    #[error(transparent)]
+    Lake(#[from] cresset_lake::ConfigError),
+    #[error(transparent)]
+    TransferOut(#[from] cresset_transfer::export::ConfigError),
+    #[error(transparent)]
+    TransferIn(#[from] cresset_transfer::ImportConfigError),
+    #[error("cannot read `{}`", path.display())]
+    Read { path: PathBuf, source: std::io::Error },
+    #[error("`{}` is not a valid configuration", path.display())]
+    Parse { path: PathBuf, source: Box<toml::de::Error> },
+    #[error(
+        "the configuration's relative paths were found in `{}`, not next to the file; make them absolute",
+        directory.display()
+    )]
+    PathsInWorkingDirectory { directory: PathBuf },
+    #[error("`{}` names the same token or `software_keys` in [keys] and [former_keys]", path.display())]
+    SameKeys { path: PathBuf },
+    #[error("`{}` uses the name `{name}` for two [[taxii]] entries", path.display())]
+    SameTaxiiName { path: PathBuf, name: String },
+    #[error("`{}` uses the name `{name}` for two [[misp]], [[feed]] or [[csaf]] entries", path.display())]
+    SameName { path: PathBuf, name: String },
+    #[error("[{first}] and [{second}] both listen on port {port}")]
+    SamePort { first: &'static str, second: &'static str, port: u16 },
+    /// `[policy]` contains an invalid network or domain.
+    #[error(transparent)]
+    Internal(#[from] InternalAssetError),
+    #[error("`{}` is not a valid network table", path.display())]
+    Networks { path: PathBuf, source: NetworkTableError },
 }
 
 #[cfg(test)]

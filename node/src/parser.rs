@@ -10,7 +10,7 @@ use cresset_sandbox::{Job, Limits, SandboxError, SandboxOutput};
 use moka::sync::Cache;
 use sha2::{Digest, Sha256};
 
-use crate::stop_signals::ignore_stop_signals;
+use crate::service::ignore_stop_signals;
 
 /// The only argument of the parser process.
 const ARGUMENT: &str = "--parser-process";

@@ -1,4 +1,4 @@
-//! Integration with the host: systemd notifications and the service user.
+//! Integration with the host: systemd notifications, the service user, and the stop signals of helper processes.
 
 use std::ffi::OsStr;
 use std::io;
@@ -6,6 +6,8 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
+
+use tokio::signal::unix::{SignalKind, signal};
 
 /// Sends `state`, such as `READY=1`. Does nothing outside systemd.
 pub(crate) fn notify_systemd(state: &str) {
@@ -48,6 +50,15 @@ impl ServiceUser {
         let mut ids = entry.split(':').skip(1).map(str::parse);
         Some(Self { uid: ids.next()?.ok()?, gid: ids.next()?.ok()? })
     }
+}
+
+/// Ignores SIGTERM and SIGINT, which reach all processes of a service at once. Starts no thread.
+pub(crate) fn ignore_stop_signals() -> std::io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let _context = runtime.enter();
+    // Tokio never uninstalls a handler, so registering once disables the default action for good.
+    signal(SignalKind::terminate()).map(drop)?;
+    signal(SignalKind::interrupt()).map(drop)
 }
 
 #[cfg(test)]

@@ -38,13 +38,15 @@ mod values;
 
 pub use file_intake::assets;
 pub use file_intake::import::{DocumentWithLayout, FileImportOptions, ImportedDocument, ListOptions};
-pub use file_intake::list::{ColumnChoice, ColumnUse, LineOutcome, LineRun, ListLayout, Row, TableRows, read_rows};
-pub use file_intake::list::{KnownFeed, KnownFeeds, ListDate, UnreadLine, date_list, hold_list};
+pub use file_intake::list::{
+    ColumnChoice, ColumnUse, KnownFeed, KnownFeeds, LineOutcome, LineRun, ListDate, ListLayout, Row, TableRows,
+    UnreadLine, date_list, hold_list, read_rows,
+};
 pub use file_intake::parser_jobs::run_parser_job;
 pub use formats::builtin::{category, check, rebuild};
-pub use formats::correction::{CorrectedDocument, Correction, CorrectionError};
 pub use formats::format::{
-    Format, FormatCategory, Loss, ParseError, ParsedObject, RebuildError, TransferScope, Warning, short_name,
+    CorrectedDocument, Correction, CorrectionError, Format, FormatCategory, Loss, ParseError, ParsedObject,
+    RebuildError, TransferScope, Warning, short_name,
 };
 pub use formats::misp::warninglist;
 pub use formats::registry::Formats;

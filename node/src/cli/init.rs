@@ -24,7 +24,7 @@ const CONSORTIUM_FILE_BYTES_MAX: usize = 256;
 pub(crate) struct InitArguments {
     /// Consortium id from an officer: hexadecimal, digit groups, or a file that contains it.
     #[arg(long, value_name = "ID")]
-    pub(crate) consortium: String,
+    consortium: String,
 }
 
 #[derive(Debug, Serialize)]

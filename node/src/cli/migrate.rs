@@ -19,7 +19,7 @@ use serde::Serialize;
 
 use crate::cli::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
-use crate::storage::{self, files};
+use crate::storage;
 
 #[derive(Debug, Args)]
 pub(crate) struct MigrateArguments {
@@ -56,18 +56,18 @@ pub(crate) fn run_migrate_command(config: &Config, arguments: &MigrateArguments,
 pub(super) fn migrate_hub(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -> Result<MigrationSummary, NodeError> {
     let database = StorageBackend::Writer(lease.clone());
     let disk = StorageBackend::Embedded;
-    files::require_same_hub(hub, &database)?;
+    storage::require_same_hub(hub, &database)?;
     let (source, target) = match to {
         MigrationTarget::Postgres => (&disk, &database),
         MigrationTarget::Embedded => (&database, &disk),
     };
-    files::check_state_files_movable(hub, source, target)?;
+    storage::check_state_files_movable(hub, source, target)?;
 
     let (totals, file_count) = match move_store(hub, lease, to) {
-        Ok(totals) => (totals, files::move_files(hub, source, target)?),
+        Ok(totals) => (totals, storage::move_files(hub, source, target)?),
         // An earlier run moved the store. Its files may follow only if that was to this target.
         Err(MigrateError::AlreadyMoved) if has_store(hub, lease, to) => {
-            (MigrationTotals::default(), files::resume_interrupted_file_move(hub, source, target)?)
+            (MigrationTotals::default(), storage::resume_interrupted_file_move(hub, source, target)?)
         }
         Err(error) => return Err(error.into()),
     };
@@ -79,11 +79,11 @@ pub(super) fn migrate_hub(hub: &HubConfig, lease: &Lease, to: MigrationTarget) -
             if let Some(keys) = software_keys {
                 keys.store_snapshot_if_changed(system_clock()())?;
             }
-            files::write_migration_marker(hub)?;
+            storage::write_migration_marker(hub)?;
         }
         MigrationTarget::Embedded => {
             StandbyKeySync::restore_and_delete_snapshot(&database, hub)?;
-            files::remove_migration_marker(hub)?;
+            storage::remove_migration_marker(hub)?;
         }
     }
 

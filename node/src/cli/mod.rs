@@ -2,15 +2,12 @@
 
 mod arguments;
 mod backup;
-mod backup_check;
 mod config;
-mod dispatch;
 mod doctor;
 mod enrol;
 mod error;
 mod export;
 mod fsck;
-mod help;
 mod hub_deadlines;
 mod init;
 mod keys;
@@ -24,19 +21,37 @@ mod tests;
 #[cfg(test)]
 mod withdrawal_tests;
 
+use std::path::Path;
 use std::process::ExitCode as ProcessExitCode;
 
 use clap::CommandFactory;
-use cresset_api::{ExitCode, Output};
+use cresset_api::client::ControlClient;
+use cresset_api::{CommandResult, ExitCode, Output};
+use cresset_control::log::commands::{LogArguments, LogCommand};
+use cresset_control::recovery::commands::GateCommand;
+use cresset_control::renewal::commands::CrlCommand;
+use cresset_control::roster::commands::RosterCommand as ChainCommand;
+use cresset_control::{
+    accounts, activity, benign, console, contacts, contributions, history, impact, inbox, leaving, legal_holds, list,
+    log, marking, objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status,
+    subject, withdrawals,
+};
+use cresset_hub::activity::record_offline_action;
 use cresset_network::transport::SUPPORTED_VERSIONS;
+use cresset_protocol::log::events::ActionKind;
 use cresset_protocol::suite::Suite;
 use cresset_provenance::SCHEMA_VERSION;
 use serde::Serialize;
 
-use self::arguments::{Cli, Command, HubCommand};
-use self::dispatch::dispatch_command;
-use self::error::NodeError;
-use self::help::HELP;
+use self::arguments::{
+    AccountCommand, AuditCommand, BlocklistCommand, Cli, Command, ConnectorCommand, HELP, HubCommand, ObjectCommand,
+    PeerCommand, PolicyCommand, ReferenceCommand, ReviewCommand, RosterCommand, SharingCommand,
+};
+use self::config::ConfigCommand;
+use self::error::{NodeCommandResult, NodeError};
+use self::owner::load_config_for_writing;
+use crate::config::Config;
+use crate::features::Features;
 use crate::telemetry;
 
 /// The entry point of the `cresset` program: parses the command line, sets up logging, runs the command and returns
@@ -102,4 +117,221 @@ fn print_version(output: Output) {
     output.print(&version, |VersionReport { version, protocol, protocol_max, schema, suite }| {
         format!("cresset {version} (protocol {protocol} to {protocol_max}, schema {schema}, suite {suite})\n")
     });
+}
+
+/// Runs the handler of a `cresset` subcommand, and returns its exit code. `config` is the path of the configuration
+/// file. Each arm loads it only if needed, since commands such as `hub init` must work without one.
+fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCommandResult {
+    let client = || new_control_client(config);
+    let outcome = match command {
+        // These work, at least in part, without the running hub. They already have this crate's error type.
+        Command::Run(arguments) => return run::run_hub_daemon(config, load_config_for_writing(config)?, arguments),
+        Command::Signer => return signer::run_signer_process(),
+        Command::Doctor => return doctor::run_and_print_checks(config, output),
+        Command::Hub(command) => return dispatch_hub(command, config, output),
+        Command::Log(arguments) => return dispatch_log(arguments, config, output),
+        Command::Audit(command) => return dispatch_audit(command, config, output),
+        Command::Connector(command) => return dispatch_connector(command, config, output),
+        Command::Policy(PolicyCommand::Rules(command)) => {
+            return policy::commands::run_policy_command(command, client, output);
+        }
+        Command::Policy(PolicyCommand::Marking(arguments)) => marking::show_file_markings(arguments, output),
+
+        // The others talk to it through its control socket. First: finding and analysing.
+        Command::List(arguments) => list::commands::list_or_follow_objects(&client()?, arguments, output),
+        Command::Search(arguments) => search::commands::run_search_command(&client()?, arguments, output),
+        Command::Lookup(arguments) => {
+            cresset_analysis::commands::lookup::run_lookup_command(&client()?, arguments, output)
+        }
+        Command::Show(arguments) => objects::commands::show_object(&client()?, arguments, output),
+        Command::Object(command) => dispatch_object(&client()?, command, output),
+        Command::Match(command) => cresset_matching::commands::run(&client()?, command, output),
+        Command::Report(arguments) => cresset_report::commands::run_report_command(&client()?, arguments, output),
+
+        // Responding.
+        Command::Inbox(arguments) => inbox::commands::run_inbox_command(&client()?, arguments, output),
+        Command::Alert(command) => cresset_alerts::commands::run_alert_command(&client()?, command, output),
+        Command::Case(command) => cresset_alerts::commands::run_case_command(&client()?, command, output),
+        Command::Sharing(SharingCommand::Switch(command)) => {
+            orders::commands::run_release_command(&client()?, command, output)
+        }
+        Command::Sharing(SharingCommand::History(arguments)) => {
+            history::commands::run_history_command(&client()?, arguments, output)
+        }
+
+        // Sharing.
+        Command::Publish(arguments) => publish::commands::run_publish_command(&client()?, arguments, output),
+        Command::Review(command) => dispatch_review(&client()?, command, output),
+        Command::Withdraw(arguments) => withdrawals::commands::withdraw(&client()?, arguments, output),
+        Command::Subject(command) => subject::commands::run_subject_command(&client()?, command, output),
+        Command::Transfer(command) => cresset_transfer::commands::run_transfer_command(&client()?, command, output),
+
+        // Accounts and connected tools.
+        Command::Account(AccountCommand::Manage(command)) => {
+            accounts::commands::run_account_command(&client()?, command, output)
+        }
+        Command::Account(AccountCommand::Console(command)) => {
+            console::commands::create_sign_in_link(&client()?, command, output)
+        }
+        Command::Blocklist(command) => dispatch_blocklist(&client()?, command, output),
+        Command::Reference(ReferenceCommand::Catalogues(command)) => {
+            cresset_analysis::commands::reference::run_reference_command(&client()?, command, output)
+        }
+        Command::Reference(ReferenceCommand::Exploited(command)) => {
+            cresset_analysis::commands::exploited::run_exploited_command(&client()?, command, output)
+        }
+
+        // Operating the hub.
+        Command::Status => status::commands::show_status(&client()?, output),
+        Command::Peer(command) => dispatch_peer(&client()?, command, output),
+        Command::Roster(command) => dispatch_roster(&client()?, command, output),
+    };
+
+    Ok(outcome?)
+}
+
+fn dispatch_hub(command: &HubCommand, config: &Path, output: Output) -> NodeCommandResult {
+    let client = || new_control_client(config);
+    match command {
+        HubCommand::Init(arguments) => init::run_init_command(config, arguments, output),
+        HubCommand::Enrol(command) => enrol::run_enrol_command(&load_config_for_writing(config)?, command, output),
+        HubCommand::Config(ConfigCommand::Check) => config::validate_and_print_config(config, output),
+        HubCommand::Config(ConfigCommand::Feeds) => config::list_known_feeds(config, output),
+        HubCommand::Keys(arguments) => keys::print_inventory(&Config::load(config)?, arguments, output),
+        HubCommand::Backup(arguments) if arguments.verify => backup::verify_backups(config, arguments, output),
+        HubCommand::Backup(arguments) => backup::run_backup(&Config::load(config)?, arguments, output),
+        HubCommand::Restore(arguments) => backup::run_restore(&load_config_for_writing(config)?, arguments, output),
+        HubCommand::Migrate(arguments) => {
+            run_and_record(config, "migrate", |config| migrate::run_migrate_command(config, arguments, output))
+        }
+        HubCommand::Recover(arguments) => {
+            let order = if arguments.new_token { "recover --new-token" } else { "recover" };
+            run_and_record(config, order, |config| recover::recover_hub_or_request_welcome(config, arguments, output))
+        }
+
+        HubCommand::Renew(arguments) => Ok(renewal::commands::request_key_renewal(&client()?, arguments, output)?),
+        HubCommand::Gate(GateCommand::Open(arguments)) => {
+            Ok(recovery::commands::approve_signing_override(&client()?, arguments, output)?)
+        }
+        HubCommand::NextGeneration(arguments) => {
+            Ok(recovery::commands::request_next_generation(&client()?, arguments, output)?)
+        }
+        HubCommand::Leave(arguments) => Ok(leaving::commands::run_leave_command(&client()?, arguments, output)?),
+    }
+}
+
+fn dispatch_log(arguments: &LogArguments, config: &Path, output: Output) -> NodeCommandResult {
+    let client = || new_control_client(config);
+    let outcome = match &arguments.command {
+        Some(LogCommand::Fsck(arguments)) => return fsck::run_fsck_command(&Config::load(config)?, arguments, output),
+        Some(LogCommand::ExportTiles(arguments)) => log::commands::export_tiles(&client()?, arguments, output),
+        Some(LogCommand::Prove(arguments)) => log::commands::write_proof(&client()?, arguments),
+        None => log::commands::show_log(&client()?, arguments, output),
+    };
+    Ok(outcome?)
+}
+
+fn dispatch_audit(command: &AuditCommand, config: &Path, output: Output) -> NodeCommandResult {
+    let client = || new_control_client(config);
+    let outcome = match command {
+        AuditCommand::Export(arguments) => return export::run_export(&Config::load(config)?, arguments, output),
+        AuditCommand::Evidence(arguments) => log::commands::show_and_save_evidence(&client()?, arguments, output),
+        AuditCommand::Orders(arguments) => orders::commands::list_operator_actions(&client()?, arguments, output),
+        AuditCommand::Activity(command) => activity::commands::run_activity_command(&client()?, command, output),
+    };
+    Ok(outcome?)
+}
+
+fn dispatch_connector(command: &ConnectorCommand, config: &Path, output: Output) -> NodeCommandResult {
+    let client = || new_control_client(config);
+    let outcome = match command {
+        ConnectorCommand::Misp(command) => cresset_misp::commands::run(&client()?, command, output),
+        ConnectorCommand::Taxii(command) => cresset_taxii::commands::run(&client()?, command, output),
+        ConnectorCommand::Csaf(command) => cresset_csaf::commands::run(&client()?, command, output),
+        ConnectorCommand::Siem(command) => cresset_siem::commands::run(&client()?, command, output),
+        ConnectorCommand::Lake(command) => cresset_lake::commands::run(&client()?, command, output),
+        ConnectorCommand::Notify(command) => cresset_notify::commands::run(&client()?, command, output),
+        ConnectorCommand::Openapi => {
+            output.print_success(&Features::describe_api(), |api| api.to_pretty_json().unwrap_or_default())
+        }
+    };
+    Ok(outcome?)
+}
+
+fn dispatch_object(client: &ControlClient, command: &ObjectCommand, output: Output) -> CommandResult {
+    match command {
+        ObjectCommand::Related(arguments) => {
+            cresset_analysis::commands::related::run_related_command(client, arguments, output)
+        }
+        ObjectCommand::Concerns(arguments) => {
+            cresset_constituents::commands::run_concerns_command(client, arguments, output)
+        }
+        ObjectCommand::Note(command) => cresset_alerts::commands::run_note_command(client, command, output),
+        ObjectCommand::Attachment(command) => {
+            cresset_attachments::commands::run_attachment_command(client, command, output)
+        }
+        ObjectCommand::Withdrawals(arguments) => {
+            withdrawals::commands::run_withdrawals_command(client, arguments, output)
+        }
+        ObjectCommand::LegalHold(command) => legal_holds::commands::run_legal_hold_command(client, command, output),
+    }
+}
+
+fn dispatch_review(client: &ControlClient, command: &ReviewCommand, output: Output) -> CommandResult {
+    match command {
+        ReviewCommand::Cases(command) => review::commands::run_review_command(client, command, output),
+        ReviewCommand::Held => review::commands::show_held_content(client, output),
+        ReviewCommand::Waiting => publish::commands::list_waiting_publishes(client, output),
+        ReviewCommand::Contribution(command) => {
+            contributions::commands::run_contribution_command(client, command, output)
+        }
+        ReviewCommand::Plan(command) => plans::commands::show_or_approve_plan(client, command, output),
+    }
+}
+
+fn dispatch_blocklist(client: &ControlClient, command: &BlocklistCommand, output: Output) -> CommandResult {
+    match command {
+        BlocklistCommand::Sources(command) => cresset_feeds::commands::run(client, command, output),
+        BlocklistCommand::Benign(command) => benign::commands::run_benign_command(client, command, output),
+        BlocklistCommand::Sites(command) => sites::commands::run_sites_command(client, command, output),
+    }
+}
+
+fn dispatch_peer(client: &ControlClient, command: &PeerCommand, output: Output) -> CommandResult {
+    match command {
+        PeerCommand::Restrict(command) => orders::commands::run_peer_command(client, command, output),
+        PeerCommand::List => status::commands::show_peers(client, output),
+        PeerCommand::Impact(arguments) => impact::commands::show_impact_report(client, arguments, output),
+        PeerCommand::Contacts(arguments) => contacts::commands::run_contacts_command(client, arguments, output),
+    }
+}
+
+fn dispatch_roster(client: &ControlClient, command: &RosterCommand, output: Output) -> CommandResult {
+    match command {
+        RosterCommand::Chain(ChainCommand::Import { file }) => {
+            roster::commands::import_officer_file(client, file, output)
+        }
+        RosterCommand::Chain(ChainCommand::Consent(arguments)) => {
+            roster::commands::consent_to_roster(client, arguments, output)
+        }
+        RosterCommand::Chain(ChainCommand::Switch(arguments)) => {
+            roster::commands::switch_chain(client, arguments, output)
+        }
+        RosterCommand::Proposals => cresset_proposals::commands::run(client, output),
+        RosterCommand::Crl(CrlCommand::Import { file }) => {
+            renewal::commands::import_revocation_list(client, file, output)
+        }
+    }
+}
+
+/// Runs a command that changes a stopped hub, and records it for `cresset audit orders` unless it fails.
+fn run_and_record(config: &Path, order: &str, run: impl FnOnce(&Config) -> NodeCommandResult) -> NodeCommandResult {
+    let config = load_config_for_writing(config)?;
+    let code = run(&config)?;
+    record_offline_action(&config.hub, ActionKind::OtherChange, order.to_owned());
+    Ok(code)
+}
+
+fn new_control_client(config: &Path) -> Result<ControlClient, NodeError> {
+    Ok(ControlClient::new(&Config::load(config)?.api.socket))
 }

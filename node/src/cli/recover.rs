@@ -1,35 +1,43 @@
 //! `cresset hub recover`: rebuilds a lost data directory from the recovery file, the token and the other hubs.
 
-mod key_files;
-mod requests;
 pub(super) mod token_check;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 use cresset_api::{ExitCode, Output, Table, files};
 use cresset_control::socket;
+use cresset_crypto::EncryptionKeyPair;
 use cresset_hub::lifecycle::current_log;
-use cresset_hub::lifecycle::enrol::EnrolError;
 use cresset_hub::lifecycle::enrol::finish::{
     WelcomePurpose, verify_and_store_rest_of_welcome, verify_and_store_welcome,
 };
-use cresset_hub::lifecycle::new_token::{self, NewTokenError};
+use cresset_hub::lifecycle::enrol::{EnrolError, recovery};
+use cresset_hub::lifecycle::new_token::{self, NewTokenError, move_to_new_token};
 use cresset_hub::lifecycle::recover::{self, HubRecoveryReport, RecoveredOpenings};
+use cresset_hub::lifecycle::renewal::request::build_certificate_request;
+use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
 use cresset_hub::log::status::RecoveredEnvelopeCounts;
 use cresset_hub::startup::discover_and_record_current_log;
 use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::{DataDir, DataDirError};
+use cresset_hub::state::escrow::{EscrowError, EscrowedKeys};
 use cresset_hub::state::journal::horizon::record_horizon;
 use cresset_hub::state::roster_chain::ChainImport;
 use cresset_hub::state::shared_keys::StandbyKeySync;
+use cresset_hub::state::software_keys::KeySnapshot;
+use cresset_protocol::codec::Canonical;
+use cresset_protocol::ids::KeyPeriod;
+use cresset_protocol::limits::STATEMENT_BYTES_MAX;
+use cresset_protocol::log::manifest::LogManifest;
 use cresset_token::KeyStore;
+use data_encoding::HEXLOWER;
+use serde::Serialize;
 
-use self::key_files::RecoveryKeys;
-use crate::cli::enrol::finish::{download_welcome_bundle, read_welcome_file};
-use crate::cli::error::{NodeCommandResult, NodeError};
+use super::enrol::{download_welcome_bundle, read_welcome_file};
+use super::error::{NodeCommandResult, NodeError};
 use crate::config::Config;
 use crate::startup::{Node, StartError};
 use crate::{key_stores, storage};
@@ -53,7 +61,7 @@ pub(crate) struct RecoverArguments {
     recovery_out: Option<PathBuf>,
     /// A file from `cresset hub renew --recovery-out`; repeat for each renewal.
     #[arg(long, value_name = "FILE")]
-    pub(crate) supplement: Vec<PathBuf>,
+    supplement: Vec<PathBuf>,
     /// Welcome file from the officers. Needed if the roster and certificates are lost, or older than the keys.
     #[arg(long, value_name = "FILE")]
     pub(crate) welcome: Option<PathBuf>,
@@ -75,7 +83,7 @@ pub(crate) fn recover_hub_or_request_welcome(
     if arguments.new_token
         && let Some(path) = &arguments.request
     {
-        return requests::request_new_keys(config, &recovery, path, arguments.recovery_out.as_deref(), output);
+        return request_new_keys(config, &recovery, path, arguments.recovery_out.as_deref(), output);
     }
 
     // The key store makes its directory, often `keys/software`, but not the parents.
@@ -92,7 +100,7 @@ pub(crate) fn recover_hub_or_request_welcome(
     // Connecting also needs the welcome file, with the hub's certificate and the member list. With `--request`,
     // only write a request for a new one.
     if let Some(path) = &arguments.request {
-        return requests::request_welcome(&*keys, &recovery, path, output);
+        return request_welcome(&*keys, &recovery, path, output);
     }
 
     // Hold the control socket, so that no daemon starts during the recovery.
@@ -237,6 +245,169 @@ fn format_report(report: &HubRecoveryReport) -> String {
     report.warnings.iter().for_each(|warning| table.add_row(["warning", warning]));
     format!(
         "{}\nNext: `systemctl start cresset` or `cresset run`, and then `cresset hub backup`.\nObjects of other hubs are fetched again automatically.\n",
+        table.render()
+    )
+}
+
+/// The content of all recovery files and supplements of one hub.
+struct RecoveryKeys {
+    /// The recovery key of each file.
+    pairs: Vec<EncryptionKeyPair>,
+    /// The manifest of one of the hub's logs.
+    manifest: Canonical<LogManifest>,
+    encryption_keys: Vec<(KeyPeriod, EncryptionKeyPair)>,
+    snapshots: Vec<KeySnapshot>,
+}
+
+impl RecoveryKeys {
+    /// Reads the files, and refuses any of another hub than the one in `data_dir`. Writes nothing.
+    fn read(data_dir: &DataDir, paths: &[PathBuf], supplements: &[PathBuf]) -> Result<Self, NodeError> {
+        let mut own_manifest = match data_dir.load_manifest() {
+            Err(DataDirError::Missing { .. }) => None,
+            manifest => Some(manifest?),
+        };
+
+        let mut pairs = Vec::new();
+        let mut encryption_keys = Vec::new();
+        let mut snapshots = Vec::new();
+        for path in paths {
+            let file = recovery::read(path).map_err(NodeError::UnreadableRecoveryFile)?;
+            let manifest = file.manifest.ok_or_else(|| NodeError::RecoveryFile(path.clone()))?;
+            let log = manifest.value();
+            if own_manifest.get_or_insert_with(|| manifest.clone()).value().hub != log.hub {
+                let found = format!("{} ({})", log.origin.domain(), log.hub);
+                return Err(NodeError::ForeignRecoveryFile { path: path.clone(), found });
+            }
+
+            pairs.push(file.pair);
+            encryption_keys.extend(file.encryption_keys);
+            snapshots.extend(file.software_keys);
+        }
+
+        let manifest = own_manifest.ok_or(NodeError::NotEnrolled)?;
+        let mut keys = Self { pairs, manifest, encryption_keys, snapshots };
+        supplements.iter().try_for_each(|path| keys.add_supplement(path))?;
+        Ok(keys)
+    }
+
+    fn add_supplement(&mut self, path: &Path) -> Result<(), NodeError> {
+        let bytes = files::read_file_or_stdin(path, STATEMENT_BYTES_MAX)?;
+        let supplement = RecoverySupplement::from_bytes(&bytes).map_err(EnrolError::from)?;
+        let keys = self.pairs.iter().find_map(|pair| supplement.decrypt_keys(pair).ok());
+
+        self.encryption_keys.extend(keys.ok_or_else(|| NodeError::ForeignSupplement(path.to_owned()))?);
+        self.snapshots.extend(supplement.software_keys);
+        Ok(())
+    }
+
+    /// Opens the hub's escrow with whichever recovery key it is sealed to.
+    fn open_escrow(&self, data_dir: &DataDir) -> Result<EscrowedKeys, EscrowError> {
+        let mut last_error = EscrowError::Missing;
+        for pair in &self.pairs {
+            match EscrowedKeys::open(data_dir.keys_folder(), pair) {
+                Err(error @ EscrowError::OtherRecoveryKey { .. }) => last_error = error,
+                opened => return opened,
+            }
+        }
+        Err(last_error)
+    }
+
+    /// Restores the wrapped ML-DSA keys of a token without ML-DSA, unless the disk has newer ones.
+    fn restore_software_keys(&self, data_dir: &DataDir) -> Result<(), DataDirError> {
+        // Use only the newest snapshot: it is complete, and older ones would restore keys that were destroyed since.
+        if let Some(newest) = self.snapshots.iter().max_by_key(|snapshot| snapshot.taken) {
+            data_dir.software_keys().restore(newest)?;
+        }
+        Ok(())
+    }
+
+    /// Stores those encryption keys that the data directory lacks.
+    fn restore_encryption_keys(&self, data_dir: &DataDir, keys: &dyn KeyStore) -> Result<(), DataDirError> {
+        let stored_keys = data_dir.unwrap_encryption_keys(keys)?;
+        for (period, pair) in &self.encryption_keys {
+            if stored_keys.iter().all(|(stored_period, _)| stored_period != period) {
+                data_dir.add_encryption_key(keys, *period, pair)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[derive(Serialize)]
+struct RequestReport {
+    request: String,
+    digest: String,
+}
+
+/// Writes the request for a welcome bundle with a new certificate.
+fn request_welcome(keys: &dyn KeyStore, recovery: &RecoveryKeys, path: &Path, output: Output) -> NodeCommandResult {
+    files::refuse_overwriting_recovery_file(path)?;
+
+    let log = recovery.manifest.value();
+    let request = build_certificate_request(keys, log.consortium, log.hub, system_clock()())?;
+    files::write(path, &request.to_bytes())?;
+
+    let report = RequestReport { request: path.display().to_string(), digest: HEXLOWER.encode(&request.digest()) };
+    Ok(output.print_success(&report, |report| {
+        format!(
+            "{} written, digest {}.\nNext: the officers run `cresset-pki issue --request FILE --welcome WELCOME`; then `cresset hub recover` with \
+             --welcome.\n",
+            report.request, report.digest
+        )
+    })?)
+}
+
+/// Moves the hub to an empty token, and writes the request to list that token's keys.
+fn request_new_keys(
+    config: &Config,
+    recovery: &RecoveryKeys,
+    path: &Path,
+    supplement: Option<&Path>,
+    output: Output,
+) -> NodeCommandResult {
+    files::refuse_overwriting_recovery_file(path)?;
+    supplement.map(files::refuse_overwriting_recovery_file).transpose()?;
+
+    if config.hub.former_keys.is_some() {
+        return Err(NewTokenError::FormerKeys.into());
+    }
+    let backend = storage::open_for_writing(&config.hub)?;
+    let data_dir = DataDir::from_backend(&backend, &config.hub);
+    if matches!(data_dir.load_manifest(), Err(DataDirError::Missing { .. })) {
+        return Err(NewTokenError::NoData.into());
+    }
+    let escrow = recovery.open_escrow(&data_dir)?;
+
+    // The open store keeps a daemon from starting meanwhile.
+    let store = storage::open_store(&config.hub, &backend)?;
+    let keys = key_stores::open(config)?;
+    let prepared = move_to_new_token(&config.hub, &backend, &store, &keys, escrow, system_clock()())?;
+
+    if let Some(supplement) = supplement {
+        files::write(supplement, &prepared.supplement.to_bytes())?;
+    }
+    files::write(path, &prepared.request.to_bytes())?;
+
+    let report = RequestReport {
+        request: path.display().to_string(),
+        digest: HEXLOWER.encode(&prepared.request.body().digest()),
+    };
+    Ok(output.print_success(&report, |report| format_recovery_request(report, supplement))?)
+}
+
+fn format_recovery_request(report: &RequestReport, supplement: Option<&Path>) -> String {
+    let mut table = Table::new(2);
+    table.add_row(["request", &report.request]);
+    table.add_row(["digest", &report.digest]);
+    if let Some(path) = supplement {
+        table.add_row(["for recovery", &format!("{}: keep it with the recovery file", path.display())]);
+    }
+
+    format!(
+        "The new token now opens this hub's data. Its signing keys wait for the officers.\n{}\nNext:\n  \
+         1. Send the request to the officers within 14 days, and read the digest to each of them by telephone.\n  \
+         2. They run `cresset-pki continue FILE`, and another hub imports their roster.\n  \
+         3. Run `cresset hub recover --recovery-key FILE` with --welcome FILE or --desk HOST:PORT.\n",
         table.render()
     )
 }

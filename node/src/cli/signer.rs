@@ -8,7 +8,7 @@ use cresset_token::isolated::ServeError;
 use rustix::process::{Signal, getpid, kill_process};
 
 use crate::cli::error::{NodeCommandResult, NodeError};
-use crate::stop_signals::ignore_stop_signals;
+use crate::service::ignore_stop_signals;
 
 /// The command that starts the signer. `/proc/self/exe` is the running binary, even after an upgrade has replaced the file.
 pub(super) fn build_signer_process_command() -> Command {

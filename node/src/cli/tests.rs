@@ -2,8 +2,7 @@
 
 use clap::{Arg, Command, CommandFactory};
 
-use super::arguments::Cli;
-use super::help::HELP;
+use super::arguments::{Cli, HELP};
 
 const TOP_LEVEL_MAX: usize = 30;
 /// Words for which the tree has `list`, `show`, `add`, `remove`, `approve` or `reject`.

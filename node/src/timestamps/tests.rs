@@ -56,7 +56,7 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
     let log = &hub.node.services.log;
     let control = &hub.node.control;
     let stored = || list_timestamp_paths(log.store(), &log.id, TreeSize(u64::MAX)).unwrap();
-    let metrics = || crate::metrics::render(&control.status.collect_metrics()).unwrap();
+    let metrics = || crate::monitoring::render(&control.status.collect_metrics()).unwrap();
     until("a checkpoint", || log.store().logs.head(&log.id).unwrap().is_some()).await;
 
     let other =

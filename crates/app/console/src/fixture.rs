@@ -9,8 +9,8 @@ use cresset_gateway::{GatewayContext, HubFeature};
 use cresset_matching::MatchingService;
 use cresset_report::ReportService;
 
-use crate::app::{Console, ConsoleServices};
 use crate::config::ConsoleConfig;
+use crate::server::{Console, ConsoleServices};
 
 pub(crate) fn services(context: &GatewayContext) -> ConsoleServices {
     let alerts = Arc::new(AlertService::new(context));

@@ -12,7 +12,6 @@
 
 mod accounts;
 mod alerts;
-mod app;
 
 mod cases;
 mod config;
@@ -37,4 +36,4 @@ mod values;
 mod writing;
 
 pub use self::config::{ConsoleConfig, OpenError, SignOnConfig};
-pub use app::{Console, ConsoleServices};
+pub use server::{Console, ConsoleServices};

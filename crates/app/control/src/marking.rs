@@ -99,7 +99,7 @@ impl MarkingView {
 }
 
 /// Renders the markings, grouping elements with equal markings.
-pub fn render_markings(answer: &MarkingResponse) -> String {
+fn render_markings(answer: &MarkingResponse) -> String {
     answer.documents.iter().map(render_document).collect::<Vec<_>>().join("\n")
 }
 

@@ -11,7 +11,7 @@ use cresset_misp::MispGateway;
 
 use crate::publish::{self, holds};
 use crate::quarantine::{self, QuarantineOrders};
-use crate::roster::{self, consent, switch};
+use crate::roster::{self, consent};
 use crate::search::listing::{self, BlockListExplainer};
 use crate::search::{self};
 use crate::subject::{self, SubjectRequests};
@@ -48,7 +48,7 @@ impl ControlServices {
             .merge(activity::routes(context.clone(), self.logs.clone()))
             .merge(benign::routes(self.benign.clone()))
             .merge(consent::routes(self.logs.clone()))
-            .merge(switch::routes(services.lifecycle.clone()))
+            .merge(consent::switch_routes(services.lifecycle.clone()))
             .merge(contacts::routes(self.contacts.clone()))
             .merge(contributions::routes(self.submissions.clone(), context.accounts.clone()))
             .merge(disk::routes(self.disk.clone()))

@@ -16,8 +16,6 @@ mod control;
 mod early_warning;
 mod error;
 mod forms;
-mod index;
-mod journal;
 mod messages;
 mod read;
 mod release;

@@ -11,8 +11,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::contacts::Contact;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::index::{AlertIndex, AlertRow, MessageRow};
-use crate::service::AlertService;
+use crate::service::{AlertIndex, AlertRow, AlertService, MessageRow};
 use crate::views::{
     AlertDetail, AlertEntry, AlertFilter, AlertRecipientStatus, DutyContact, Escalation, HubName, LIMIT_MAX,
     MessageEntry,

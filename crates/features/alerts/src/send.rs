@@ -17,9 +17,8 @@ use crate::author::AlertAuthor;
 use crate::early_warning::{NEEDS_SECOND_PERSON, find_identifying_fields};
 use crate::error::{AlertError, alert_not_found_error, not_sent_error};
 use crate::forms::{AlertForm, AlertFormParser, UpdateForm, new_time_ordered_id};
-use crate::index::AlertRow;
 use crate::release::{AlertRelease, build_exclusive_addressing, build_urgent_parameters};
-use crate::service::AlertService;
+use crate::service::{AlertRow, AlertService};
 use crate::views::{AlertEntry, AlertSendResult};
 
 impl AlertService {

@@ -10,9 +10,8 @@ use cresset_hub::error::ServiceError;
 use cresset_interop::alert::MessageKind;
 use cresset_ui::text::humanise_identifier;
 
-use crate::index::AlertRow;
 use crate::read::OPEN_REPORTS_MAX;
-use crate::service::{AlertService, parse_optional_uuid};
+use crate::service::{AlertRow, AlertService, parse_optional_uuid};
 use crate::views::{AlertEntry, AlertFilter, AlertRecipientStatus, Escalation, LIMIT_MAX, MessageEntry};
 
 /// Alerts to acknowledge, their updates, and this hub's alerts that others have not acknowledged in time.

@@ -8,8 +8,7 @@ use cresset_hub::access::OutputTarget;
 use cresset_hub::error::ServiceError;
 use serde::{Deserialize, Serialize};
 
-use crate::export::{ResultExportFormat, select_output_target};
-use crate::layer::{LayerRequest, build_attack_navigator_layer};
+use crate::export::{LayerRequest, ResultExportFormat, build_attack_navigator_layer, select_output_target};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up_values};
 use crate::profile::{ProfileRequest, SubjectProfile, build_profile};
 use crate::related::{RelatedObjects, find_related};

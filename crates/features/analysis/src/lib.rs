@@ -10,7 +10,6 @@ pub mod control;
 mod error;
 pub mod exploited;
 pub mod export;
-pub mod layer;
 pub mod logs;
 pub mod lookup;
 pub mod pages;

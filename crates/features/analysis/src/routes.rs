@@ -19,8 +19,7 @@ use utoipa_axum::routes;
 
 use crate::body::{REQUEST_BYTES_MAX, read_json};
 use crate::error::AnalysisError;
-use crate::export::{ResultExportFormat, select_output_target};
-use crate::layer::{LayerRequest, build_attack_navigator_layer};
+use crate::export::{LayerRequest, ResultExportFormat, build_attack_navigator_layer, select_output_target};
 use crate::lookup::{LIST_BYTES_MAX, LookupRequest, LookupTable, look_up_values};
 use crate::profile::{ProfileRequest, SubjectProfile, build_profile};
 use crate::related::{RelatedObjects, find_related};

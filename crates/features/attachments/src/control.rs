@@ -1,4 +1,6 @@
-//! The control routes behind `cresset object attachment`. Content is streamed.
+//! The control routes behind `cresset object attachment`, and how the service is connected to the node.
+//!
+//! Content is streamed.
 
 use std::sync::Arc;
 
@@ -12,6 +14,7 @@ use cresset_api::plans::{PlanQuery, PlanResponse};
 use cresset_api::routes::run_blocking;
 use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_gateway::body::drain_unread_request_body;
+use cresset_gateway::{HubFeature, NavEntry};
 use cresset_hub::access::{AccessService, OutputTarget, Reader};
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::inputs::INPUT_LIST_BYTES_MAX;
@@ -20,8 +23,10 @@ use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_tasks::block_in_place;
 use serde::{Deserialize, Serialize};
+use utoipa_axum::router::OpenApiRouter;
 
-use crate::https::{AttachmentDownload, AttachmentSummary};
+use crate::https::{AttachmentDownload, AttachmentRoutes, AttachmentSummary};
+use crate::pages;
 use crate::service::AttachmentService;
 use crate::status::AttachmentSelection;
 use crate::upload::{FinishUploadOptions, NewUpload, UploadStatus, Uploader};
@@ -278,4 +283,22 @@ impl AttachmentControlState {
 fn parse_uuid(text: &str) -> Result<ObjectUuid, ServiceError> {
     let invalid = |_| ServiceError::usage_error("invalid id: expected a UUID").with_hint(LISTS);
     ObjectUuid::parse_hyphenated(&text.to_lowercase()).map_err(invalid)
+}
+
+impl HubFeature for AttachmentRoutes {
+    fn routes(self: Arc<Self>) -> OpenApiRouter {
+        Self::router().with_state(self)
+    }
+
+    fn pages(self: Arc<Self>) -> Router {
+        pages::routes(self.attachments.clone())
+    }
+
+    fn navigation(&self) -> &[NavEntry] {
+        &[pages::ATTACHMENTS]
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        routes(self.attachments.clone(), self.access.clone())
+    }
 }

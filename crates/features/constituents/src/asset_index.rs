@@ -208,11 +208,11 @@ pub(crate) struct HostReport {
     #[n(0)]
     is_victim: bool,
     #[n(1)]
-    pub(crate) is_exercise: bool,
+    is_exercise: bool,
     #[n(2)]
     pub(crate) kind: String,
     #[n(3)]
-    pub(crate) time: Option<String>,
+    time: Option<String>,
     /// Shown instead of the host that matches.
     #[n(4)]
     pub(crate) value: Option<String>,

@@ -10,10 +10,10 @@ use serde::Serialize;
 
 use crate::audience::ConcernedAccount;
 use crate::control::{
-    self, ConcernedAccountsQuery, ConcernedAccountsResponse, ConcernsQuery, ConcernsResponse, PreviewRequest,
+    self, ConcernedAccountsQuery, ConcernedAccountsResponse, ConcernsQuery, ConcernsResponse, PREVIEWED_MAX,
+    PreviewRequest, ProductPreview,
 };
-use crate::item::{ObjectHead, ReasonVisibility};
-use crate::preview::{PREVIEWED_MAX, ProductPreview};
+use crate::feed::{ObjectHead, ReasonVisibility};
 use crate::reason::AssetMatchReason;
 
 /// Default number of accounts in text output, and of asset matches per account. `--json` shows all.

@@ -5,8 +5,7 @@ use cresset_interop::spreadsheet::quote;
 use cresset_protocol::object::marking::Tlp;
 
 use crate::audience::ConcernedAccounts;
-use crate::feed::ConcernList;
-use crate::item::{ConcernItem, ReasonVisibility};
+use crate::feed::{ConcernItem, ConcernList, ReasonVisibility};
 use crate::reason::AssetMatchReason;
 
 const REASON_COLUMNS: &str = "status,value,asset,detail,time,vulnerabilities,exploited,fixes,exercise";

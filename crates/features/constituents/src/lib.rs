@@ -16,24 +16,19 @@ mod csv;
 mod exploited;
 mod feed;
 mod gateway;
-mod item;
-mod matcher;
 mod own_page;
 mod pages;
-mod preview;
 mod product;
 mod reason;
 mod service;
 #[cfg(test)]
 mod tests;
-mod warnings;
 
 pub use self::audience::{ConcernedAccount, ConcernedAccounts, ExploitedNews, MATCHED_MEDIA_TYPES};
+pub use audience::{WarnedAccount, WarningConcern, list_open_warnings, list_related_ids};
+pub use control::{PREVIEWED_MAX, ProductPreview};
 pub use csv::{render_concerned_accounts_csv, render_concerns_csv};
 pub use exploited::ExploitedConcern;
-pub use feed::{ConcernList, ConcernSelection, ITEMS_MAX};
-pub use item::{ConcernItem, ObjectHead, ReasonVisibility};
-pub use preview::{PREVIEWED_MAX, ProductPreview};
+pub use feed::{ConcernItem, ConcernList, ConcernSelection, ITEMS_MAX, ObjectHead, ReasonVisibility};
 pub use reason::{AdvisoryFix, AssetMatchReason, AssetMatchStatus, Vulnerability};
 pub use service::ConcernService;
-pub use warnings::{WarnedAccount, WarningConcern, list_open_warnings, list_related_ids};

@@ -19,13 +19,11 @@ use cresset_provenance::StoreError;
 use cresset_ui::text::defang;
 use serde::Deserialize;
 
-use crate::audience::{MATCHED_MEDIA_TYPES, NEWS_DAYS};
+use crate::audience::{MATCHED_MEDIA_TYPES, NEWS_DAYS, WarningConcern, list_related_ids};
 use crate::exploited::{ExploitedConcern, ExploitedEntry};
-use crate::feed::{Candidates, ConcernSelection};
-use crate::item::{ConcernItem, ObjectHead};
+use crate::feed::{Candidates, ConcernItem, ConcernSelection, ObjectHead};
 use crate::reason::{AssetMatchReason, list_actions};
 use crate::service::ConcernService;
-use crate::warnings::{WarningConcern, list_related_ids};
 
 /// Maximum number of asset matches shown per card.
 const REASONS_MAX: usize = 200;

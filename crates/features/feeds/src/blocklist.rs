@@ -5,15 +5,10 @@
 //! use, and a [`list`] merges them for one set of parameters. An organisation's overlay is applied when the list is
 //! [`served`].
 
-mod decisions;
-mod filter;
-mod growth;
 mod list;
 mod loader;
 mod object;
 mod operator;
-mod pap;
-mod pruning;
 mod served;
 mod service;
 #[cfg(test)]
@@ -43,8 +38,7 @@ use futures::{StreamExt, stream};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use self::filter::BlockListFilter;
-use self::list::Outcome;
+use self::list::{BlockListFilter, Outcome};
 use self::served::ServedBlockList;
 
 pub(crate) use self::object::BlockListExtract;

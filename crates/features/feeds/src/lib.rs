@@ -10,7 +10,6 @@ pub mod commands;
 pub mod control;
 mod editions;
 mod files;
-mod rules;
 
 use std::sync::Arc;
 
@@ -23,10 +22,10 @@ use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use self::editions::connector::ListConnector;
+use editions::ListConnector;
 
 pub use self::blocklist::{BlockListStatus, BlockLists, GrowthAction, SourceStatus, WaitingObject};
-pub use self::editions::connector::ListSourceConfig;
+pub use editions::ListSourceConfig;
 
 /// A block list's pass over all objects records its progress after this many.
 const PASS_STEP: usize = 4_096;
@@ -69,9 +68,9 @@ fn routes() -> OpenApiRouter<GatewayContext> {
         .routes(routes!(blocklist::serve_text_list))
         .routes(routes!(blocklist::serve_rpz_list))
         .routes(routes!(blocklist::serve_suricata_list))
-        .routes(routes!(editions::upload::publish_edition))
-        .routes(routes!(rules::serve_sigma_rules))
-        .routes(routes!(rules::serve_yara_rules))
+        .routes(routes!(editions::publish_edition))
+        .routes(routes!(files::serve_sigma_rules))
+        .routes(routes!(files::serve_yara_rules))
         .routes(routes!(files::list))
         .routes(routes!(files::download))
 }

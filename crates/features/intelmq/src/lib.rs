@@ -8,7 +8,6 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod collect;
-mod consumers;
 mod intake;
 mod page;
 mod release;

@@ -435,8 +435,7 @@ async fn a_consumer_gets_an_indicator_when_it_becomes_valid() {
 
 #[test]
 fn the_progress_that_an_earlier_release_stored_is_read() {
-    let progress: consumers::ConsumerProgress =
-        serde_json::from_str(r#"{"previous":["start",2],"next":"ab"}"#).unwrap();
+    let progress: collect::ConsumerProgress = serde_json::from_str(r#"{"previous":["start",2],"next":"ab"}"#).unwrap();
     assert_eq!((progress.next.as_str(), progress.deferred.1.len()), ("ab", 0));
 }
 

@@ -9,10 +9,9 @@ use cresset_api::{CommandResult, Output, Table, files};
 use cresset_hub::text::escape_untrusted;
 
 use crate::config::LakeContent;
-use crate::control::{EXPORT, STATUS};
 use crate::export::LakeSummary;
 use crate::job::LakeStatus;
-use crate::service::ExportRequest;
+use crate::service::{EXPORT, ExportRequest, STATUS};
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] =

@@ -9,10 +9,8 @@
 
 pub mod commands;
 mod config;
-mod control;
 mod error;
 mod export;
-mod feature;
 mod job;
 mod service;
 mod static_log;

@@ -1,18 +1,22 @@
-//! The lake service, which handles configured lakes and one-off exports.
+//! The lake service, which handles configured lakes and one-off exports, and its control routes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cresset_gateway::GatewayContext;
+use axum::Router;
+use cresset_api::{Operation, Routes};
+use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
+use cresset_protocol::log::events::ActionKind;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{LakeConfig, LakeContent};
 use crate::export::{ExportCache, ExportTrigger, LakeExporter, LakeSummary};
-use crate::job::{LakeJob, LakeStatus};
+use crate::job::{LakeConnector, LakeJob, LakeStatus};
 use crate::target::Directory;
 
 /// Capacity of a lake part, in units such as attributes. Bounds memory use, and the time to rewrite a part (about a second).
@@ -23,10 +27,10 @@ pub struct LakeService {
     context: GatewayContext,
     log: Arc<LocalLog>,
     part_weight: u64,
-    pub(crate) jobs: Vec<Arc<LakeJob>>,
+    jobs: Vec<Arc<LakeJob>>,
     /// Allows only one `cresset connector lake export` at a time.
     exporting: Mutex<()>,
-    pub(crate) stop: CancellationToken,
+    stop: CancellationToken,
 }
 
 /// The request sent by `cresset connector lake export`.
@@ -103,5 +107,43 @@ impl LakeService {
             part_weight: self.part_weight,
         };
         Ok(exporter.export_changes(&mut ExportCache::default(), self.context.access.feed_head()?)?)
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LakeList {
+    pub(crate) lakes: Vec<LakeStatus>,
+}
+
+/// Response: each `[[lake]]`: location, rows by table, backlog, last success, last error.
+pub(crate) const STATUS: Operation<(), LakeList> = Operation::get("/v1/lake");
+
+/// Request: `{"directory": "/absolute/path", "account": "...", "training": false}`.
+/// Response: that account's tables are written there; their rows, and the files written.
+pub(crate) const EXPORT: Operation<ExportRequest, LakeSummary> =
+    Operation::post("/v1/lake/export").recorded_as(ActionKind::Export).naming("directory");
+
+impl HubFeature for LakeService {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
+        self.status().into_iter().map(|status| status.target).collect()
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        Routes::new(self)
+            .blocking(STATUS, |lakes, _, ()| Ok(LakeList { lakes: lakes.status() }))
+            .blocking(EXPORT, |lakes, _, request| lakes.export(&request))
+            .finish()
+    }
+
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        let updates = |job: &Arc<LakeJob>| (job.handle.clone(), LakeConnector { job: job.clone(), stop: stop.clone() });
+        let jobs = connector::run_connectors_until_stopped(self.jobs.iter().map(updates).collect(), stop.clone());
+        Box::pin(async move {
+            let end_exports = async {
+                stop.cancelled().await;
+                self.stop.cancel();
+            };
+            tokio::join!(jobs, end_exports);
+        })
     }
 }

@@ -18,9 +18,7 @@ pub mod oprf;
 mod overview;
 mod pages;
 mod records;
-mod results;
 mod reveal;
-mod secrets;
 mod service;
 #[cfg(test)]
 mod tests;

@@ -23,8 +23,7 @@ use cresset_protocol::object::schema::{Schema, UnitRole};
 use cresset_protocol::object::view::VerifiedView;
 
 use crate::oprf::OprfKey;
-use crate::records::{OfferRecord, to_delete_change};
-use crate::secrets::new_seed;
+use crate::records::{OfferRecord, new_seed, to_delete_change};
 use crate::service::{MatchingConfig, MatchingService, OutgoingMatchObject, new_id};
 use crate::values::{compute_keyed_hash, to_matching_key};
 use crate::views::OwnOffer;

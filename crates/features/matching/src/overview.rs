@@ -11,8 +11,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::format_count_with_noun;
 
+use crate::ask::compute_overall_verdict;
 use crate::records::{ReceivedQueryRecord, SentQuery};
-use crate::results::compute_overall_verdict;
 use crate::reveal::find_local_matches;
 use crate::service::MatchingService;
 use crate::views::{IncomingReveal, MatchingOverview, PeerOffer, QuerySummary, ReceivedQuery};

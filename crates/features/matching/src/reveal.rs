@@ -13,8 +13,8 @@ use cresset_interop::observable::Observable;
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use serde_json::json;
 
+use crate::ask::{matched_positions, unknown_query_error};
 use crate::records::{QueryPlaintext, RevealRecord, SentQuery};
-use crate::results::{matched_positions, unknown_query_error};
 use crate::service::{MatchingService, new_id};
 use crate::values::infer_observable;
 use crate::views::{LocalMatches, OwnObject, RevealForm, RevealedValue};

@@ -24,8 +24,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::records::MatchRecordStore;
-use crate::secrets::MatchSecretStore;
+use crate::records::{MatchRecordStore, MatchSecretStore};
 
 /// The roster role of the hubs that take part.
 pub const ROLE: &str = "matching";

@@ -22,7 +22,7 @@ use crate::annotations::{resolve_creator, restore_lowered_distribution};
 use crate::galaxies::{TAG_PREFIX, copy_with_id_and_labels};
 use crate::revision::{Revision, contains_text, for_each_element};
 
-pub(crate) const GALAXY: &str = ElementKind::Galaxy.key();
+const GALAXY: &str = ElementKind::Galaxy.key();
 const CLUSTER: &str = ElementKind::Cluster.key();
 const ELEMENTS: &str = "GalaxyElement";
 const RELATIONS: &str = "GalaxyClusterRelation";

@@ -256,7 +256,7 @@ impl SearchCriteria {
     }
 
     /// Whether an element passes the `deleted` filter.
-    pub fn accept_deleted(&self, element: &Fields) -> bool {
+    fn accept_deleted(&self, element: &Fields) -> bool {
         self.attribute.deleted.accepts(is_true(element.get("deleted")))
     }
 

@@ -22,7 +22,7 @@ pub struct IndexEntry {
     /// The number of attributes that have each tag, by tag name and colour.
     pub(crate) attribute_tags: BTreeMap<(String, String), usize>,
     /// The kind and UUID of each element except attributes, so that a lookup loads only the event that contains it.
-    pub(crate) others: BTreeSet<(ElementKind, ObjectUuid)>,
+    others: BTreeSet<(ElementKind, ObjectUuid)>,
 }
 
 /// An [`IndexEntry`] for a cache: as text its fields take a fifth of the memory.
@@ -50,7 +50,7 @@ impl PackedEntry {
 }
 
 /// Stored entries refer to these by position.
-pub(crate) const FIELDS: [&str; 22] = [
+const FIELDS: [&str; 22] = [
     "id",
     "org_id",
     "date",

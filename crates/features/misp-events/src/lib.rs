@@ -10,7 +10,6 @@ mod clusters;
 mod contribution;
 mod criteria;
 mod deleted;
-mod document;
 mod draft;
 mod edits;
 mod for_server;
@@ -28,7 +27,6 @@ mod revision;
 mod sighting;
 mod split;
 mod table;
-mod taxonomy;
 mod terms;
 #[cfg(test)]
 mod tests;
@@ -43,12 +41,11 @@ pub use criteria::{
     TagCriteria, refuse_unknown,
 };
 pub use deleted::{empty_file, forget_all, forget_deleted, has_file, nothing_said};
-pub use document::DocumentWriter;
 pub use draft::Draft;
 pub use edits::{Editable, ElementAddition, ElementEdit, ElementList};
 pub use for_server::{ForServer, lower_distribution, unstamp_deleted_objects};
-pub use galaxies::Galaxies;
-pub use history::{EventHistory, EventOutline};
+pub use galaxies::{Galaxies, Taxonomy, TaxonomyError};
+pub use history::{DocumentWriter, EventHistory, EventOutline};
 pub use index::{IndexEntry, IndexPart, PackedEntry};
 pub use merge::{MergeContext, MergeError, MergedEvent, merge_packed};
 pub use packed::{PackedEvent, PackedServedEvent};
@@ -62,5 +59,4 @@ pub use sighting::{
 };
 pub use split::{EventMember, SplitEvent, join_event, member_of};
 pub use table::CsvColumns;
-pub use taxonomy::{Taxonomy, TaxonomyError};
 pub use terms::CriteriaError;

@@ -13,7 +13,6 @@ pub mod commands;
 pub mod connector;
 pub mod contributions;
 pub mod control;
-mod copies;
 mod erasure;
 mod feature;
 mod gateway;
@@ -24,5 +23,4 @@ pub mod reader;
 mod result_keys;
 
 pub use self::ids::hub_uuid;
-pub use copies::ServerCopy;
-pub use gateway::{MispGateway, MispOpenError, UPLOADS_MAX};
+pub use gateway::{MispGateway, MispOpenError, ServerCopy, UPLOADS_MAX};

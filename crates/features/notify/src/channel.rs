@@ -1,22 +1,27 @@
 //! Channel state shared by the collectors, the sender and status reporting.
+//!
+//! A slot holds the current [`Channel`] of a configuration entry. Channels are immutable, so a subscription change
+//! swaps in a new one.
 
 use std::sync::Arc;
 
 use cresset_alerts::Severity;
+use cresset_gateway::accounts::Account;
 use cresset_gateway::connector::{ConnectorHandle, ConnectorSchedule};
 use cresset_gateway::{ConnectorDirection, TargetStatus};
 use cresset_hub::catalog::Cursor;
 use cresset_hub::error::ServiceError;
 use cresset_hub::tables::TableRows;
 use cresset_protocol::diagnostic::Problem;
+use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_provenance::StoreError;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{ChannelConfig, NotificationTopic, SubscriptionChange};
+use crate::config::{ChannelConfig, NotificationTopic, SubscribeError, SubscriptionChange, SubscriptionOverride};
 use crate::outbox::Outbox;
-use crate::sources::ChannelSources;
+use crate::sources::{ChannelSources, ChannelSourcesFactory};
 
 const LAST_SUCCESS: &str = "last-success";
 /// Seconds before rejected entries are retried, chosen to suit greylisting.
@@ -88,7 +93,7 @@ impl Channel {
     }
 
     /// Creates a channel with another subscription but the same outbox and sender. New topics start from now.
-    pub(crate) fn create_successor(
+    fn create_successor(
         &self,
         config: ChannelConfig,
         change: Option<SubscriptionChange>,
@@ -140,5 +145,101 @@ impl Channel {
     pub(crate) fn clear_rejections(&self) {
         *self.rejected_since.lock() = None;
         self.handle.set_item_problem(None);
+    }
+}
+
+pub(crate) struct ChannelSlot {
+    /// The settings from the configuration file, without overrides.
+    pub(crate) configured: ChannelConfig,
+    current: RwLock<Arc<Channel>>,
+    sources_factory: ChannelSourcesFactory,
+    /// Subscription overrides by channel. The lock keeps the stored and the active subscription consistent.
+    overrides: Mutex<TableRows>,
+}
+
+impl ChannelSlot {
+    /// Opens the channel with its stored subscription override, unless the configuration no longer allows it.
+    pub(crate) fn open(
+        configured: ChannelConfig,
+        sources_factory: ChannelSourcesFactory,
+        rows: TableRows,
+        changes: TableRows,
+    ) -> Result<Self, StoreError> {
+        let mut config = configured.clone();
+        let mut change = None;
+        if let Some(stored) = changes.get_json::<SubscriptionOverride>(&configured.name)? {
+            match configured.with_subscription(stored.subscription) {
+                Ok(overridden) => {
+                    config = overridden;
+                    change = Some(stored.change);
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "ignoring a stored subscription that the configuration no longer allows")
+                }
+            }
+        }
+
+        let sources = sources_factory.create_sources(&config);
+        let current = RwLock::new(Arc::new(Channel::open(config, change, sources, rows)?));
+        Ok(Self { configured, current, sources_factory, overrides: Mutex::new(changes) })
+    }
+
+    pub(crate) fn current(&self) -> Arc<Channel> {
+        self.current.read().clone()
+    }
+
+    /// Stores and applies a subscription override. `None` restores the configured subscription. Blocking.
+    pub(crate) fn replace_subscription(&self, stored: Option<SubscriptionOverride>) -> Result<(), SubscribeError> {
+        let row = stored.as_ref().map(|stored| serde_json::to_vec(stored).unwrap_or_default());
+        let (config, change) = match stored {
+            Some(stored) => (self.configured.with_subscription(stored.subscription)?, Some(stored.change)),
+            None => (self.configured.clone(), None),
+        };
+        let sources = self.sources_factory.create_sources(&config);
+
+        let changes = self.overrides.lock();
+        let before = self.current();
+        let after = before.create_successor(config, change, sources).map_err(ServiceError::from)?;
+        changes.commit(&self.configured.name, row).map_err(ServiceError::from)?;
+        *self.current.write() = Arc::new(after);
+        before.replaced.cancel();
+        Ok(())
+    }
+}
+
+/// Undelivered notices for contact addresses expire, because some of the thousands of addresses are always invalid.
+const AGE_MAX_S: u64 = 7 * SECONDS_PER_DAY;
+
+pub(crate) enum Destination {
+    /// The channel serves this one account, and has its own recipients.
+    ChannelRecipients,
+    /// The channel serves all accounts, each at its contact address.
+    ContactAddress(String),
+}
+
+/// `None` if the channel does not serve the account. The configuration may change while a notice waits, so ask again before
+/// sending it.
+pub(crate) fn find_destination(config: &ChannelConfig, account: &Account) -> Option<Destination> {
+    if !config.is_subscribed_to(NotificationTopic::Concerns) {
+        return None;
+    }
+    match &config.account {
+        Some(only) => (*only == account.id.to_string()).then_some(Destination::ChannelRecipients),
+        None => account.email.clone().map(Destination::ContactAddress),
+    }
+}
+
+impl Destination {
+    /// Whether to give up on a notice that was queued at `since`.
+    pub(crate) fn has_expired(&self, since: u64, now: u64) -> bool {
+        matches!(self, Self::ContactAddress(_)) && now.saturating_sub(since) > AGE_MAX_S
+    }
+
+    /// The address that replaces the channel's recipients, if any.
+    pub(crate) fn into_address(self) -> Option<String> {
+        match self {
+            Self::ChannelRecipients => None,
+            Self::ContactAddress(address) => Some(address),
+        }
     }
 }

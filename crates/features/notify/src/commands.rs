@@ -7,7 +7,7 @@ use cresset_api::{CommandResult, ExitCode, Output, Table};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use crate::channel::ChannelStatus;
-use crate::control::{STATUS, TEST};
+use crate::feature::{STATUS, TEST};
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &["cresset connector notify status", "cresset connector notify test duty"];

@@ -52,7 +52,7 @@ outbound_section! {
         /// The id of the one constituent whose digests go to this channel's destination.
         pub(crate) account: Option<String>,
         /// The minimum interval between digests.
-        pub(crate) digest: Option<String>,
+        digest: Option<String>,
         /// The webhook. Its path is often a secret, and is never shown.
         pub(crate) url: Option<String>,
         /// The body that the webhook expects.

@@ -1,16 +1,19 @@
-//! Connects notifications to the node.
+//! Connects notifications to the node and to `cresset connector notify`.
 
 use std::sync::Arc;
 
 use axum::Router;
+use cresset_api::{Operation, Routes};
 use cresset_gateway::{HubFeature, NavEntry, TargetStatus, connector};
 use cresset_tasks::block_in_place;
 use futures::future::{BoxFuture, join_all};
+use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
+use crate::channel::ChannelStatus;
 use crate::sender::OutboxSender;
 use crate::service::Notifier;
-use crate::{collect, control, pages};
+use crate::{collect, pages};
 
 impl HubFeature for Notifier {
     fn connector_statuses(&self) -> Vec<TargetStatus> {
@@ -26,7 +29,10 @@ impl HubFeature for Notifier {
     }
 
     fn control_routes(self: Arc<Self>) -> Router {
-        control::routes(self)
+        Routes::new(self)
+            .blocking(STATUS, |notifier, _, ()| Ok(ChannelList { channels: notifier.status() }))
+            .awaiting(TEST, async |notifier, call, ()| Ok(notifier.send_test_message(call.id()).await?))
+            .finish()
     }
 
     fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
@@ -51,3 +57,14 @@ impl HubFeature for Notifier {
         })
     }
 }
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ChannelList {
+    pub(crate) channels: Vec<ChannelStatus>,
+}
+
+/// Response: the mail and webhook channels: subscriptions, backlog, last success, last error.
+pub(crate) const STATUS: Operation<(), ChannelList> = Operation::get("/v1/notify");
+
+/// Response: sends a test message; the state of that channel afterwards.
+pub(crate) const TEST: Operation<(), ChannelStatus> = Operation::post_query("/v1/notify/{name}/test");

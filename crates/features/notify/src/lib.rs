@@ -14,9 +14,6 @@ mod collect;
 pub mod commands;
 mod compose;
 mod config;
-mod control;
-mod destination;
-mod erasure;
 mod feature;
 mod notice;
 mod outbox;
@@ -24,7 +21,6 @@ mod pages;
 mod passing;
 mod sender;
 mod service;
-mod slot;
 mod sources;
 #[cfg(test)]
 mod tests;

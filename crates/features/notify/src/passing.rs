@@ -9,8 +9,7 @@ use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::StatusTone;
 
-use crate::channel::Channel;
-use crate::destination::find_destination;
+use crate::channel::{Channel, find_destination};
 use crate::outbox::{OutboxItem, PassedWarning, encode_state_row};
 use crate::service::Notifier;
 

@@ -9,11 +9,10 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_tasks::block_in_place;
 use tokio::time::Instant;
 
-use crate::channel::{Channel, DEFERRAL_S};
+use crate::channel::{Channel, ChannelSlot, DEFERRAL_S};
 use crate::compose::compose_notice;
 use crate::notice::Notice;
 use crate::outbox::{OutboxEntry, OutboxItem, PassedWarning, encode_state_row, generate_delivery_id};
-use crate::slot::ChannelSlot;
 use crate::transport::DeliveryError::{Rejected, Unavailable};
 use crate::transport::{DeliveryError, Transport};
 

@@ -1,4 +1,4 @@
-//! The notification channels of a hub.
+//! The notification channels of a hub, and the erasure of a data subject's value from their watch lists.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,15 +8,15 @@ use cresset_constituents::ConcernService;
 use cresset_gateway::{GatewayContext, TargetStatus};
 use cresset_hub::access::AccountId;
 use cresset_hub::error::ServiceError;
+use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_hub::tables::{Table, TableRows};
 use cresset_provenance::StoreError;
 use parking_lot::Mutex;
 
-use crate::channel::ChannelStatus;
+use crate::channel::{ChannelSlot, ChannelStatus};
 use crate::config::{ChannelConfig, SubscribeError, Subscription, SubscriptionChange, SubscriptionOverride};
-use crate::sender;
-use crate::slot::ChannelSlot;
 use crate::sources::{ChannelSourcesFactory, ConditionSource};
+use crate::{NotificationTopic, sender};
 
 /// How often overdue alerts and the hub's conditions are checked.
 const STATE_PERIOD: Duration = Duration::from_secs(10);
@@ -131,5 +131,45 @@ impl Notifier {
         let mut rows = self.rows.list_names("")?;
         rows.retain(|row| !row.split_once('/').is_some_and(|(name, _)| is_configured(name)));
         Ok(self.rows.commit_removals(rows)?)
+    }
+}
+
+impl GatewayData for Notifier {
+    fn tables(&self) -> &'static [Table] {
+        &[Table::Subscriptions]
+    }
+
+    /// Visits each stored watch list that contains `needle`, and removes the matching values if `visit` returns
+    /// true.
+    fn search_and_erase_selected(
+        &self,
+        needle: &SubjectValueMatcher,
+        visit: SubjectItemVisitor<'_>,
+    ) -> Result<(), ServiceError> {
+        for slot in &self.channels {
+            let name = &slot.configured.name;
+            let Some(mut stored) = self.overrides.get_json::<SubscriptionOverride>(name)? else { continue };
+            if !stored.subscription.watch.iter().any(|value| needle.is_in_text(value)) {
+                continue;
+            }
+
+            let should_erase = visit(SubjectDataItem::new("watch list of channel", name, None).with_rest_kept(true))?;
+            if should_erase {
+                // The topic `watch` is not valid without values.
+                let subscription = &mut stored.subscription;
+                subscription.watch.retain(|value| !needle.is_in_text(value));
+                if subscription.watch.is_empty() {
+                    subscription.topics.remove(&NotificationTopic::Watch);
+                }
+
+                let result = match slot.replace_subscription(Some(stored)) {
+                    // Nothing valid is left, so the configured subscription applies again.
+                    Err(SubscribeError::Invalid(_)) => slot.replace_subscription(None),
+                    result => result,
+                };
+                result.map_err(|error| ServiceError::internal(error.to_string()))?;
+            }
+        }
+        Ok(())
     }
 }

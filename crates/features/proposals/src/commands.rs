@@ -5,7 +5,7 @@ use cresset_api::output::format_warning_lines;
 use cresset_api::{CommandResult, Output, Table};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
-use crate::control::OVERVIEW;
+use crate::feature::OVERVIEW;
 use crate::overview::{ProposalOverview, WaitingItem};
 
 /// The examples that `--help` shows.

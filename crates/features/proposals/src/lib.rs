@@ -7,17 +7,13 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod commands;
-mod control;
 mod feature;
-mod https;
 mod overview;
-mod pages;
 mod parts;
-mod peers;
 mod service;
 #[cfg(test)]
 mod tests;
 
-pub use control::SUBMIT_RENEWAL;
+pub use feature::SUBMIT_RENEWAL;
 pub use overview::ProposalOverview;
 pub use service::ProposalService;

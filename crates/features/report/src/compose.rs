@@ -16,13 +16,15 @@ use cresset_ui::text;
 use crate::activity::object_stats::ObjectStats;
 use crate::activity::{ActivitySnapshot, DailyCount, HISTORY_DAYS, HubCountries};
 use crate::bursts::Bursts;
-use crate::concerned::add_concerned_by_period;
 use crate::correlation::PeriodCorrelation;
-use crate::developments::{REPORT_FORMATS, collect_pinned_and_top_reports, collect_warning_entries};
+use crate::developments::{
+    REPORT_FORMATS, add_concerned_by_period, collect_newly_exploited_entries, collect_pinned_and_top_reports,
+    collect_warning_entries,
+};
 use crate::draft::{DraftTexts, DraftView, EntryBasis, EntryState};
-use crate::entries::{EntryCollector, EntryKind, NewEntry, build_draft_view};
-use crate::exploited::collect_newly_exploited_entries;
-use crate::first_page::{FirstPage, summarise_affected_sectors_and_constituents};
+use crate::entries::{
+    EntryCollector, EntryKind, FirstPage, NewEntry, build_draft_view, summarise_affected_sectors_and_constituents,
+};
 use crate::inputs::{LABEL_EXAMPLES_MAX, ReportInputTracker, ReportObjectReader, ReportPart};
 use crate::model::{
     Affected, Campaign, CitedObject, CountRow, Development, Report, ReportedAlert, ReportedWithdrawal, TruncatedList,

@@ -18,8 +18,8 @@ use cresset_messages::Locale;
 
 use crate::activity::CountedObject;
 use crate::activity::extract::{ActivityTermKey, TermKeyKind, hash};
+use crate::developments;
 use crate::entries::{EntryCollector, EntryKind, NewEntry};
-use crate::exploited;
 use crate::inputs::{AudienceFilteredObject, ReportObjectReader, ReportPart};
 use crate::model::{Campaign, Occurrences, TruncatedList, ValueOverlap, Vulnerability};
 use crate::selection::ActivitySelection;
@@ -236,11 +236,11 @@ impl<'a> PeriodCorrelation<'a> {
         };
         let detail = format!("{} · {}", named.with("title", &example.citation.title), spread.format_reporters(locale));
 
-        let entry = exploited::build_exploited_vulnerability_entry(self.opener, known, &detail)?;
+        let entry = developments::build_exploited_vulnerability_entry(self.opener, known, &detail)?;
         let Some(spread) = add_entry_and_cite_examples(entries, entry, spread, &examples)? else { return Ok(None) };
         Ok(Some(Vulnerability {
             id: known.cve.clone(),
-            remark: exploited::describe_vulnerability(known, locale),
+            remark: developments::describe_vulnerability(known, locale),
             spread,
         }))
     }

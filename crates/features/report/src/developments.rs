@@ -1,22 +1,28 @@
-//! The sections that list single objects: open warnings, and the reports of the period.
+//! The sections that list single objects: open warnings, exploited vulnerabilities, and the reports of the period.
+//!
+//! The constituents that they concern are found with the matching behind their own pages. Unlike the rest of a report,
+//! these numbers also rest on units about victims, as far as their label suits the audience.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use cresset_alerts::{Alert, AlertService, Severity};
-use cresset_constituents::list_open_warnings;
-use cresset_hub::access::ObjectTimes;
+use cresset_analysis::exploited::{Day, Vulnerability};
+use cresset_constituents::{MATCHED_MEDIA_TYPES, list_open_warnings, list_related_ids};
+use cresset_hub::access::{ObjectHandle, ObjectTimes, Query};
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::escape_untrusted;
 use cresset_interop::dates::StatedDates;
 use cresset_interop::topic::{Topic, topics};
 use cresset_messages::Locale;
-use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::object::cti::UnitKind;
+use cresset_protocol::object::marking::{Marking, Pap, Tlp};
 use cresset_protocol::object::sector::Sectors;
 use cresset_ui::text;
 
 use crate::activity::extract::{ActivityTermKey, TermKeyKind};
-use crate::concerned::{find_concerned_by_object, find_concerned_by_warning};
+use crate::audience::ReportMarking;
 use crate::draft::EntryState;
 use crate::entries::{EntryCollector, EntryKind, NewEntry};
 use crate::inputs::{AudienceFilteredObject, ReportObjectReader, ReportPart};
@@ -292,4 +298,205 @@ fn list_subject_names(subjects: &BTreeSet<Topic>) -> Vec<String> {
         }
     }
     names
+}
+
+/// The organisations that one object concerns, and the labels of the units that were compared.
+struct ObjectMatch {
+    organisations: BTreeSet<ObjectUuid>,
+    tlp: Tlp,
+    pap: Pap,
+    reported: u64,
+}
+
+/// The organisations whose assets an object names.
+fn find_concerned_by_object(
+    entries: &mut EntryCollector<'_>,
+    id: &ObjectUuid,
+) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    find_concerned_by_entry(entries, &id.hyphenated(), std::slice::from_ref(id))
+}
+
+/// The organisations that the related objects of the warning `id` concern, whenever those were reported.
+fn find_concerned_by_warning(
+    entries: &mut EntryCollector<'_>,
+    id: &str,
+    alert: &Alert,
+) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    find_concerned_by_entry(entries, id, &list_related_ids(alert))
+}
+
+/// Compares the objects behind an entry. Those that match raise the report's labels, unless the entry is dropped.
+fn find_concerned_by_entry(
+    entries: &mut EntryCollector<'_>,
+    entry: &str,
+    objects: &[ObjectUuid],
+) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
+    let opener = entries.opener;
+    let mut organisations = BTreeSet::new();
+    for id in objects {
+        let Some(handle) = opener.reader.current_handle(id)? else { continue };
+        let Some(found) = match_object(opener, &handle, &BTreeSet::new())? else { continue };
+        if opener.draft.entry_state(entry) != EntryState::Dropped {
+            entries.tracker.raise_labels(ReportPart::Concerned, found.tlp, found.pap);
+        }
+        organisations.extend(found.organisations);
+    }
+    Ok(organisations)
+}
+
+/// Adds the organisations that any other object of the period concerns, IntelMQ's events included.
+pub(crate) fn add_concerned_by_period(
+    entries: &mut EntryCollector<'_>,
+    period: &ActivitySelection,
+) -> Result<(), ServiceError> {
+    let opener = entries.opener;
+    if opener.concerns.is_none() {
+        return Ok(());
+    }
+
+    for format in MATCHED_MEDIA_TYPES {
+        // No object is reported later than it arrives.
+        let query =
+            Query { format: Some(format.to_owned()), stored: period.reported.start..=u64::MAX, ..Query::default() };
+        for handle in opener.reader.scan_candidates(&query) {
+            // An imported archive arrives in the period, and is too large to open for nothing.
+            let handle = handle?;
+            let Some(grant) = opener.reader.resolve_visibility(&handle)?.grant() else { continue };
+            if !period.reported.contains(&opener.reader.load_times(&handle, &grant)?.reported) {
+                continue;
+            }
+
+            if let Some(found) = match_object(opener, &handle, &entries.concerned)?
+                && period.reported.contains(&found.reported)
+                && !opener.is_dropped(&handle.object.uuid)
+            {
+                entries.tracker.raise_labels(ReportPart::Concerned, found.tlp, found.pap);
+                entries.concerned.extend(found.organisations);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Compares the audience's part of an object with all assets. `None` unless it concerns an organisation beyond the `known`.
+fn match_object(
+    opener: &ReportObjectReader<'_>,
+    handle: &ObjectHandle,
+    known: &BTreeSet<ObjectUuid>,
+) -> Result<Option<ObjectMatch>, ServiceError> {
+    let ReportObjectReader { reader, audience, now, .. } = opener;
+    let Some(concerns) = opener.concerns else { return Ok(None) };
+
+    // Most objects concern nobody, which their extract shows without opening them.
+    let candidates = concerns.find_possibly_concerned_accounts(reader, handle)?;
+    if candidates.iter().all(|account| known.contains(&account.organisation.uuid)) {
+        return Ok(None);
+    }
+
+    let Some(opened) = reader.open(handle)? else { return Ok(None) };
+    let may_count = |marking: &Marking| audience.may_count_constituents_by(marking, *now);
+    let view = opened.into_view();
+    if !view.units().of_kind(UnitKind::Container).next().is_some_and(|unit| may_count(&unit.marking)) {
+        return Ok(None);
+    }
+    let is_whole = view.units().markings().all(may_count);
+    let view = if is_whole { view } else { view.only(|_, unit, _| may_count(&unit.marking)) };
+
+    let accounts = concerns.find_accounts_for_view(&view)?;
+    let organisations = BTreeSet::from_iter(accounts.iter().map(|account| account.organisation.uuid));
+    if organisations.is_subset(known) {
+        return Ok(None);
+    }
+
+    let labels = view.units().markings().map(|marking| ReportMarking::from_marking(marking).tlp_at(*now));
+    let tlp = labels.max().unwrap_or(Tlp::Clear);
+    let pap = view.units().markings().map(|marking| marking.pap).max().unwrap_or(Pap::Clear);
+    let schema = opener.context.access.formats().schema(&view.share().media_type);
+    let reported = ObjectTimes::new(StatedDates::of(schema, view.units()), handle.stored.0).reported;
+    Ok(Some(ObjectMatch { organisations, tlp, pap, reported }))
+}
+
+const NEWLY_EXPLOITED_MAX: usize = 10;
+
+/// Lists the vulnerabilities that the catalogues added from `first_day` to `last_day`. Those that concern the most
+/// constituents come first.
+pub(crate) fn collect_newly_exploited_entries(
+    entries: &mut EntryCollector<'_>,
+    first_day: u64,
+    last_day: u64,
+) -> Result<TruncatedList<String>, ServiceError> {
+    let opener = entries.opener;
+    let first = Day::from_unix_seconds(UnixSeconds(first_day * SECONDS_PER_DAY));
+    let last = Day::from_unix_seconds(UnixSeconds(last_day * SECONDS_PER_DAY));
+
+    let mut added = Vec::new();
+    for vulnerability in opener.exploited.list_added_between(first, last) {
+        let detail = opener
+            .locale
+            .message("report-exploited-since")
+            .with("day", opener.locale.format_day(vulnerability.added))
+            .to_string();
+        added.push((build_exploited_vulnerability_entry(opener, vulnerability, &detail)?, vulnerability));
+    }
+    added.sort_by_key(|(entry, _)| Reverse(entry.concerned.len()));
+
+    let mut section = TruncatedList { entries: Vec::new(), total: 0 };
+    for (entry, vulnerability) in added {
+        // Beyond the limit an entry is only counted, unless the analyst has decided something about it.
+        if section.entries.len() >= NEWLY_EXPLOITED_MAX && opener.draft.find_choice(&entry.id).is_none() {
+            section.total += 1;
+            entries.concerned.extend(entry.concerned);
+        } else if entries.add_entry_and_check_listed(NewEntry { kind: EntryKind::Other, ..entry }, &[])? {
+            section.total += 1;
+            section.entries.push(format!(
+                "{}: {}",
+                vulnerability.cve,
+                describe_vulnerability(vulnerability, opener.locale)
+            ));
+        }
+    }
+    Ok(section)
+}
+
+pub(crate) fn build_exploited_vulnerability_entry(
+    opener: &ReportObjectReader<'_>,
+    known: &Vulnerability,
+    detail: &str,
+) -> Result<NewEntry, ServiceError> {
+    let cve = &known.cve;
+    let locale = opener.locale;
+    let vulnerability = match format_product(known) {
+        Some(product) => {
+            locale.message("report-vulnerability-in").with("cve", cve).with("product", product).to_string()
+        }
+        None => cve.clone(),
+    };
+    let describe = |id: &str| locale.message(id).with("vulnerability", &vulnerability).to_string();
+
+    Ok(NewEntry {
+        id: cve.clone(),
+        kind: EntryKind::Vulnerability,
+        headline: describe(if known.known_ransomware_use {
+            "report-exploited-by-ransomware"
+        } else {
+            "report-exploited"
+        }),
+        detail: detail.to_owned(),
+        action: Some(describe("report-apply-fix")),
+        concerned: opener.find_organisations_affected_by_cve(cve)?,
+        ..NewEntry::default()
+    })
+}
+
+/// Formats a description such as `Ivanti Connect Secure, listed since 2027-03-01, used by ransomware`.
+pub(crate) fn describe_vulnerability(known: &Vulnerability, locale: &Locale) -> String {
+    let ransomware = known.known_ransomware_use.then(|| locale.text("report-ransomware"));
+    let listed = locale.message("report-listed-since").with("day", locale.format_day(known.added)).to_string();
+    let parts = [format_product(known), Some(listed), ransomware];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+fn format_product(known: &Vulnerability) -> Option<String> {
+    let words = [known.vendor.as_deref(), known.product.as_deref()].into_iter().flatten();
+    Some(escape_untrusted(&words.collect::<Vec<_>>().join(" "))).filter(|product| !product.is_empty())
 }

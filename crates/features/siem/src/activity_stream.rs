@@ -8,9 +8,9 @@ use cresset_hub::tables::{Table, TableRows};
 use cresset_provenance::StoreError;
 use cresset_tasks::block_in_place;
 
-use crate::activity_event::{ActivityEvent, build_events};
 use crate::config::SiemConfig;
 use crate::error::SiemError;
+use crate::record::{ActivityEvent, build_events};
 use crate::sink::SiemSink;
 use crate::status::SharedStreamStatus;
 

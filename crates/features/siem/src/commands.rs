@@ -7,7 +7,7 @@ use cresset_api::{CommandResult, Output};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
 use crate::config::StreamContent;
-use crate::control::STATUS;
+use crate::gateway::STATUS;
 use crate::status::StreamStatus;
 
 /// The examples that `--help` shows.

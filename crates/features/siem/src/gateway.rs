@@ -1,20 +1,26 @@
-//! The streams of a hub.
+//! The streams of a hub, and how they are connected to the node and to `cresset connector siem`.
 
-use cresset_gateway::{GatewayContext, connector};
+use std::sync::Arc;
+
+use axum::Router;
+use cresset_api::{Operation, Routes};
+use cresset_gateway::{GatewayContext, HubFeature, TargetStatus, connector};
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectDataRecipient, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_protocol::ids::ObjectUuid;
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
 
 use crate::activity_stream::ActivityStream;
 use crate::config::SiemConfig;
-use crate::ledger::StreamLedger;
+use crate::selector::StreamLedger;
 use crate::status::{SharedStreamStatus, StreamList};
 use crate::stream::SiemStream;
 
 /// Runs one stream for each `[[siem]]` entry. It has no HTTPS routes.
 pub struct SiemGateway {
     context: GatewayContext,
-    pub(crate) entries: Vec<(SiemConfig, SharedStreamStatus)>,
+    entries: Vec<(SiemConfig, SharedStreamStatus)>,
 }
 
 impl SiemGateway {
@@ -66,3 +72,24 @@ impl GatewayData for SiemGateway {
         Ok(recipients)
     }
 }
+
+impl HubFeature for SiemGateway {
+    fn connector_statuses(&self) -> Vec<TargetStatus> {
+        self.entries.iter().map(|(_, status)| status.handle.status()).collect()
+    }
+
+    fn control_routes(self: Arc<Self>) -> Router {
+        Routes::new(self).blocking(STATUS, |siem, _, ()| Ok(siem.status())).finish()
+    }
+
+    fn run_background_work(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let indicators = connector::run_connectors_until_stopped(self.create_streams(), stop.clone());
+            let activity = connector::run_connectors_until_stopped(self.create_activity_streams(), stop);
+            futures::future::join(indicators, activity).await;
+        })
+    }
+}
+
+/// Response: each SIEM stream: indicators at its target, backlog, last success and error.
+pub(crate) const STATUS: Operation<(), StreamList> = Operation::get("/v1/siem");

@@ -8,23 +8,17 @@
 
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
-mod activity_event;
 mod activity_stream;
 pub mod commands;
 mod config;
-mod control;
 mod error;
-mod feature;
 mod gateway;
-mod ledger;
 mod record;
 mod search;
 mod selector;
 mod sink;
-mod splunk;
 mod status;
 mod stream;
-mod syslog;
 #[cfg(test)]
 mod tests;
 

@@ -14,10 +14,9 @@ use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::activity_event::{ActivityEvent, EVENTS_PER_REQUEST};
 use crate::config::SiemConfig;
 use crate::error::SiemError;
-use crate::record::{DeliveryStamp, SiemRecord, build_ecs_document};
+use crate::record::{ActivityEvent, DeliveryStamp, EVENTS_PER_REQUEST, SiemRecord, build_ecs_document};
 
 const TEMPLATE: &str = include_str!("template.json");
 /// Higher than the priority of the servers' built-in templates.

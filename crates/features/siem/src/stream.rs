@@ -20,9 +20,8 @@ use cresset_tasks::block_in_place;
 
 use crate::config::SiemConfig;
 use crate::error::SiemError;
-use crate::ledger::{ObjectDeliveryState, StreamLedger, StreamProgress};
 use crate::record::{DeliveryStamp, SiemRecord};
-use crate::selector::{IndicatorSelector, ObjectSyncPlan};
+use crate::selector::{IndicatorSelector, ObjectDeliveryState, ObjectSyncPlan, StreamLedger, StreamProgress};
 use crate::sink::SiemSink;
 use crate::status::SharedStreamStatus;
 

@@ -7,7 +7,7 @@ use cresset_api::{CommandResult, ExitCode, Output};
 use cresset_hub::text::{escape_untrusted, format_time_span, format_utc_time};
 
 use crate::client::{PollState, SourceStatus};
-use crate::control::{POLL, PollQuery, STATUS};
+use crate::gateway::{POLL, PollQuery, STATUS};
 
 /// The examples that `--help` shows.
 pub const EXAMPLES: &[&str] = &["cresset connector taxii status", "cresset connector taxii poll partner"];

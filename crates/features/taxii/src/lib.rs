@@ -10,8 +10,6 @@
 mod api;
 pub mod client;
 pub mod commands;
-mod control;
-mod feature;
 mod gateway;
 mod read;
 #[cfg(test)]

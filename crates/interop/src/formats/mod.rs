@@ -16,7 +16,6 @@ pub mod benign;
 pub mod blocklist;
 pub(super) mod builtin;
 pub mod convert;
-pub(super) mod correction;
 pub mod csaf;
 pub mod extract;
 pub mod feed;

@@ -17,7 +17,6 @@ pub mod fields;
 pub mod fingerprint;
 pub mod headline;
 pub mod iep;
-pub(super) mod incidental;
 pub mod json;
 pub(super) mod labelling;
 pub mod observable;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cresset_api::caller::Caller;
 use cresset_console::Console;
-use cresset_control::status::{service_log, token};
+use cresset_control::status::{conditions, token};
 use cresset_gateway::HubFeature;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::listener::Listener;
@@ -103,7 +103,7 @@ impl ServerTasks {
         let job = context.hub.create_job("unsaved revocations");
         self.spawn_until_stopped(context.accounts.clone().retry_unsaved_revocations(job).boxed());
         self.spawn_until_stopped(token::probe_token_periodically(node.control.status.clone()).boxed());
-        self.spawn_until_stopped(service_log::log_warnings_periodically(node.control.status.clone()).boxed());
+        self.spawn_until_stopped(conditions::log_warnings_periodically(node.control.status.clone()).boxed());
     }
 
     fn spawn_feature(&mut self, node: &Node, feature: Arc<dyn HubFeature>) {

@@ -23,7 +23,6 @@ use super::forms::{
     self, AccountRow, KEY_DAYS_DEFAULT, apply_change_collecting_form_errors, list_group_options, list_language_options,
     list_sector_options, parse_key_days, render_new_api_key,
 };
-use super::rights;
 use crate::navigation;
 use crate::operations::derive_user_number;
 
@@ -153,12 +152,12 @@ fn authorise_action(operator: &Account, account: &Account, action: &str) -> Resu
         "grant" | "revoke" => (operator.handles_alerts(), "Your account does not have the alert role."),
         // A language permits nothing, so operators may choose their own.
         "locale" if operator.id == account.id => return Ok(()),
-        "disable" => (rights::may_disable(operator, account), "You cannot disable your own account or an auditor's."),
+        "disable" => (forms::may_disable(operator, account), "You cannot disable your own account or an auditor's."),
         _ => {
-            if let Some(reason) = rights::explain_why_account_is_unmanageable(operator, account) {
+            if let Some(reason) = forms::explain_why_account_is_unmanageable(operator, account) {
                 return Err(PageError::forbidden(reason));
             }
-            let is_allowed = action != "key" || rights::may_issue_api_key(operator, account);
+            let is_allowed = action != "key" || forms::may_issue_api_key(operator, account);
             (is_allowed, "You cannot create an API key for another person.")
         }
     };
@@ -171,8 +170,8 @@ fn authorise_action(operator: &Account, account: &Account, action: &str) -> Resu
 
 /// Updates the permissions and groups that the form offered, and leaves the others unchanged.
 async fn update_rights_and_groups(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
-    let offered = rights::list_grantable_rights(&viewer.account, account.kind);
-    let chosen = rights::parse_chosen_rights(&viewer.account, account.kind, form)?;
+    let offered = forms::list_grantable_rights(&viewer.account, account.kind);
+    let chosen = forms::parse_chosen_rights(&viewer.account, account.kind, form)?;
 
     // Only constituents are offered any groups.
     let mut offered_groups = Vec::from_iter(viewer.context().hub.membership().groups.values().map(|group| group.id));
@@ -181,7 +180,7 @@ async fn update_rights_and_groups(viewer: &Viewer, account: &Account, form: &For
     chosen_groups.retain(|id| form.has("groups", *id));
 
     let change = move |account: &mut Account| {
-        for (name, flag) in rights::permission_flags_mut(account) {
+        for (name, flag) in forms::permission_flags_mut(account) {
             if offered.iter().any(|(right, _)| *right == name) {
                 *flag = chosen.contains(name);
             }
@@ -240,7 +239,7 @@ fn list_fields_of_action(action: &str) -> &'static [&'static str] {
 fn build_stored_form(account: &Account) -> FormFields {
     let AssetLists { networks, domains, products } = AssetLists::from_assets(account.assets.as_deref());
     let mut copy = account.clone();
-    let held = rights::permission_flags_mut(&mut copy).into_iter().filter(|(_, is_held)| **is_held);
+    let held = forms::permission_flags_mut(&mut copy).into_iter().filter(|(_, is_held)| **is_held);
 
     // Preselect read-only, so that a new key does not accidentally get more permissions than the old one.
     let is_read_only = account.keys.last().is_some_and(|key| key.scope == KeyScope::Read);
@@ -293,11 +292,11 @@ fn render_account(
         form: merge_with_stored_form(submitted, &account),
 
         // Why this operator may not edit the account, if so, and what they may do with it.
-        obstacle: rights::explain_why_account_is_unmanageable(operator, &account),
-        may_give_key: rights::may_issue_api_key(operator, &account),
-        may_disable: rights::may_disable(operator, &account),
+        obstacle: forms::explain_why_account_is_unmanageable(operator, &account),
+        may_give_key: forms::may_issue_api_key(operator, &account),
+        may_disable: forms::may_disable(operator, &account),
         is_own: operator.id == account.id,
-        rights: rights::list_grantable_rights(operator, account.kind),
+        rights: forms::list_grantable_rights(operator, account.kind),
 
         // Groups are offered only for constituents, the outside organisations that the hub serves.
         groups: if account.is_constituent() { list_group_options(viewer) } else { Vec::new() },

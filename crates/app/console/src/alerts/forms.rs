@@ -1,17 +1,21 @@
-//! Select options and response helpers shared by the alert forms.
+//! What the pages about alerts share: select options, responses, and how the parts of an alert are shown.
 
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::State;
-use cresset_alerts::{AlertAuthor, AlertError, AlertKind, AlertSendResult, AlertService, Severity};
+use cresset_alerts::{AlertAuthor, AlertEntry, AlertError, AlertKind, AlertSendResult, AlertService, Severity};
+use cresset_attachments::{AttachmentSelection, AttachmentService, AttachmentSummary};
 use cresset_gateway::HubInfo;
+use cresset_hub::access::Reader;
 use cresset_hub::error::ErrorKind;
 use cresset_hub::publish::queued;
+use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::marking::Tlp;
-use cresset_ui::text;
-use cresset_ui::{FormFields, Notice, PageError, PageResult, Viewer, redirect_to};
+use cresset_provenance::StoreError;
+use cresset_ui::{EuropeMap, FormFields, Notice, PageError, PageResult, StatusTone, Viewer, redirect_to, text};
 
 pub(super) type Alerts = State<Arc<AlertService>>;
 
@@ -89,7 +93,7 @@ pub(super) fn severity_options() -> SelectOptions {
 }
 
 /// The alert kinds that a person can choose. Sensor reports come from machines, and early warnings from existing alerts.
-pub(super) fn kind_options() -> SelectOptions {
+fn kind_options() -> SelectOptions {
     let kinds = AlertKind::ALL.iter().filter(|kind| !matches!(kind, AlertKind::Sensor | AlertKind::EarlyWarning));
     kinds.map(|kind| (kind.to_string(), cresset_alerts::name_alert_kind(*kind))).collect()
 }
@@ -135,4 +139,46 @@ pub(crate) fn list_recipient_options<'a>(local: &HubInfo, hubs: impl Iterator<It
 
 pub(super) fn list_group_options(hub: &HubInfo) -> SelectOptions {
     hub.membership().groups.values().map(|group| (group.name.clone(), group.name.clone())).collect()
+}
+
+/// Returns the URL path and title of a referenced object; `None` if it is absent or hidden. Never reads a TLP:RED title.
+pub(crate) fn find_object_path_and_title(
+    reader: &Reader<'_>,
+    id: &str,
+) -> Result<Option<(String, String)>, StoreError> {
+    let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
+    let Some(handle) = reader.current_handle(&uuid)? else { return Ok(None) };
+    let Some(grant) = reader.with_red().resolve_visibility(&handle)?.grant() else { return Ok(None) };
+    let section = if handle.media_type() == Some(ALERT_MEDIA_TYPE) { "alerts" } else { "objects" };
+    let is_red = grant.strictest_tlp() == Tlp::Red;
+    let title = if is_red {
+        None
+    } else {
+        reader.describe_and_log_red_read(&handle, &grant)?.title.filter(|title| !title.is_empty())
+    };
+    Ok(Some((format!("/{section}/{id}"), title.unwrap_or(id).to_owned())))
+}
+
+/// Draws a sensor's reported geometry. Returns `false` if there is none or it is outside the map.
+pub(crate) fn draw_sensor_geometry(map: &mut EuropeMap, entry: &AlertEntry) -> bool {
+    let sensor = entry.alert.as_ref().and_then(|alert| alert.sensor.as_ref());
+    let Some(geometry) = sensor.and_then(|sensor| sensor.geometry.as_ref()) else { return false };
+    let (tone, prefix) = if entry.exercise { (StatusTone::Info, "Exercise: ") } else { (entry.tone(), "") };
+    map.draw_geometry(geometry, tone, &format!("{prefix}{}", entry.title_or_placeholder()))
+}
+
+/// Extractor for the attachment service; `None` if the console has no such service.
+pub(crate) type AttachmentsExtension = Option<Extension<Arc<AttachmentService>>>;
+
+/// The newest attachments about the object with this UUID, such as an alert.
+pub(crate) fn list_attachments_about(
+    service: &AttachmentsExtension,
+    reader: &Reader<'_>,
+    id: &str,
+    limit: usize,
+) -> Result<Vec<AttachmentSummary>, PageError> {
+    let (Some(Extension(attachments)), Ok(id)) = (service, ObjectUuid::parse_hyphenated(id)) else {
+        return Ok(Vec::new());
+    };
+    Ok(attachments.list_summaries(reader, AttachmentSelection { about: Some(id), skip: 0, limit })?)
 }

@@ -25,7 +25,7 @@ use cresset_ui::{
     FormFields, Page, PageError, PageResult, PageTabs, Tab, ViewRequest, Viewer, parse_object_id, render,
 };
 
-use crate::alerts::present::find_object_path_and_title;
+use crate::alerts::forms::find_object_path_and_title;
 use crate::navigation;
 
 pub(crate) use card::{NotesCard, can_editor_create_next_version, find_dedicated_page_path};

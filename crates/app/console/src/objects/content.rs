@@ -21,10 +21,12 @@ use cresset_ui::text::humanise_identifier;
 use cresset_ui::{FormFields, PageError, Pager, Tab, Viewer};
 
 use super::advisory::{Advisory, Vulnerability};
-use super::indicators as rows;
-use super::outline::{CollapsibleText, ObjectPageOutline, read_field_text, shorten_to_line, truncate_and_escape_text};
-use super::sightings::ObjectSightingCounts;
-use super::units::{self, UNITS_PER_PAGE, UnitRow};
+use super::indicators::ObjectSightingCounts;
+use super::outline::{
+    CollapsibleText, ObjectPageOutline, UNITS_PER_PAGE, UnitRow, read_field_text, shorten_to_line,
+    truncate_and_escape_text,
+};
+use super::{indicators as rows, outline};
 
 /// The overview shows this many indicators, and leaves the rest to their tab.
 const INDICATORS_IN_OVERVIEW: usize = 10;
@@ -117,7 +119,7 @@ impl ObjectPageKind {
 
 impl ObjectOverview {
     fn new(context: &GatewayContext, object: &AuthorisedView, kind: ObjectPageKind) -> Self {
-        let schema = units::find_schema(context, object);
+        let schema = outline::find_schema(context, object);
         let view = object.view();
         let document =
             if kind == ObjectPageKind::Advisory { context.access.formats().rebuild(view).ok() } else { None };
@@ -127,7 +129,7 @@ impl ObjectOverview {
         let cited = find_citations(schema, view);
         let references: Vec<usize> = outline.listed.extract_if(.., |position| cited.contains(position)).collect();
         let references = references.get(..REFERENCES_MAX).unwrap_or(&references);
-        let references = units::build_unit_rows_at_positions(context, object, references);
+        let references = outline::build_unit_rows_at_positions(context, object, references);
         Self {
             outline,
             references: references.into_iter().filter_map(|row| row.value).collect(),
@@ -229,7 +231,7 @@ impl PagedObjectContent {
             }
 
             ObjectPageKind::Report | ObjectPageKind::Events | ObjectPageKind::File => {}
-            ObjectPageKind::Other => content.parts = units::build_rows_in_range(context, object, range),
+            ObjectPageKind::Other => content.parts = outline::build_rows_in_range(context, object, range),
         }
 
         Ok(content)

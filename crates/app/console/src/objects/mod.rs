@@ -3,15 +3,13 @@
 mod advisory;
 mod content;
 mod indicators;
-mod outline;
+pub(crate) mod outline;
 #[cfg(test)]
 mod pivot_tests;
-mod sightings;
 #[cfg(test)]
 mod table_tests;
 #[cfg(test)]
 mod tests;
-pub(crate) mod units;
 pub(crate) mod withdrawals;
 
 use std::sync::Arc;
@@ -44,9 +42,8 @@ use cresset_ui::{
 };
 
 use self::content::{ObjectPageKind, ObjectRequest, PagedObjectContent};
-use self::outline::TopicNameList;
-use self::sightings::ObjectSightingCounts;
-use self::units::{CLOSED, TitledObject, format_origin};
+use self::indicators::ObjectSightingCounts;
+use self::outline::{CLOSED, TitledObject, TopicNameList, format_origin};
 use crate::cases::{NotesCard, find_dedicated_page_path};
 
 pub(crate) fn routes(context: &GatewayContext) -> Router {
@@ -55,7 +52,7 @@ pub(crate) fn routes(context: &GatewayContext) -> Router {
         .route("/objects/{uuid}/{tab}", get(show_object).post(show_object))
         .route("/objects/{uuid}/parts", get(show_parts).post(show_parts))
         .route("/objects/{uuid}/download", get(download_object))
-        .route("/objects/{uuid}/sightings", post(sightings::handle_sighting_form))
+        .route("/objects/{uuid}/sightings", post(indicators::handle_sighting_form))
         .with_state(Arc::new(ExploitedListStore::new(context)))
 }
 
@@ -282,7 +279,7 @@ impl ObjectPageDetails {
         }
 
         // Its content, in the layout for its media type.
-        let schema = units::find_schema(context, object);
+        let schema = outline::find_schema(context, object);
         let media_type = object.view().share().media_type.as_str();
         let (kind, what) = ObjectPageKind::from_media_type(media_type);
         let sightings = ObjectSightingCounts::new(context, context.sightings.list_visible(reader, handle)?);
@@ -296,11 +293,11 @@ impl ObjectPageDetails {
         let queued = describe_queued_deliveries(context, object)?;
 
         Ok(Self {
-            title: units::format_heading(context, object),
+            title: outline::format_heading(context, object),
             what,
             may_concern_constituents: kind.may_concern_constituents(),
             tlp: grant.strictest_tlp(),
-            limits: units::describe_object_restrictions(context, object),
+            limits: outline::describe_object_restrictions(context, object),
             conversions: if content.overview.has_indicators { list_conversion_formats(media_type) } else { Vec::new() },
             content,
             observed: times.observed.map(|(first, last)| format_day_range(first, last)),

@@ -24,8 +24,8 @@ use cresset_ui::{
     render_with_status,
 };
 
-use super::outline::shorten_to_line;
-use super::units::{self, TitledObject};
+use super::outline;
+use super::outline::{TitledObject, shorten_to_line};
 use crate::navigation;
 use crate::operations::{OperatorServices, WithdrawalRegister};
 
@@ -207,7 +207,7 @@ fn render_withdrawal(
     };
 
     // Show one page of the values. `false` says that no TLP:RED content has been opened.
-    let pager = Pager::new(&form, indicators.len(), units::UNITS_PER_PAGE, false);
+    let pager = Pager::new(&form, indicators.len(), outline::UNITS_PER_PAGE, false);
     let values = indicators.get(pager.range()).unwrap_or_default().to_vec();
     render_with_status(form.status(), &PeerWithdrawalPage { page, form, withdrawal, named, values, pager })
 }
@@ -357,7 +357,7 @@ fn list_indicators_to_unblock(
     let object = if newest.is_withdrawn { reader.open_version_unlogged(newest)? } else { None };
     let Some(object) = object else { return Ok(Vec::new()) };
     let detected =
-        indicators(units::find_schema(context, &object), object.view()).filter(|indicator| indicator.to_detect);
+        indicators(outline::find_schema(context, &object), object.view()).filter(|indicator| indicator.to_detect);
     let distinct = BTreeSet::from_iter(
         detected.map(|indicator| (indicator.type_name, shorten_to_line(&indicator.value, VALUE_CHARS_MAX))),
     );

@@ -4,12 +4,8 @@
 //! check roles themselves. Actions are recorded under the person's [`derive_user_number`].
 
 mod caller;
-mod dry_run;
-mod log;
 mod monitor;
-mod pending;
 mod planning;
-mod policy;
 mod release;
 mod withdrawal;
 
@@ -28,20 +24,20 @@ use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::startup::HubServices;
 use cresset_report::{Report, ReportPlanner};
 
-use self::log::LogReader;
-use self::monitor::NodeMonitor;
+use self::monitor::{LogReader, NodeMonitor, PolicyReader};
 use self::planning::ConsoleReleasePlanner;
-use self::policy::PolicyReader;
 
 pub use cresset_hub::log::two_person::derive_user_number;
 
-pub(crate) use self::log::{AccessEntry, Leaf};
-pub(crate) use self::monitor::{HealthCheck, HealthLevel, MemberHubRow, suggest_connection_remedy};
-pub use self::pending::PendingPlans;
-pub(crate) use self::pending::{PendingPlan, PlanInput};
+pub(crate) use self::monitor::{
+    AccessEntry, HealthCheck, HealthLevel, Leaf, MemberHubRow, NEEDS_APPROVAL, PolicyInForce, TlpReleasePreview,
+    suggest_connection_remedy,
+};
 pub(crate) use self::planning::ReleasePlanView;
-pub(crate) use self::policy::{NEEDS_APPROVAL, PolicyInForce, TlpReleasePreview};
-pub(crate) use self::release::{HubPlan, PlannedObject, ReleaseOptions, SourceForm, UnitGroupDecision, plan_path};
+pub use self::release::PendingPlans;
+pub(crate) use self::release::{
+    HubPlan, PendingPlan, PlanInput, PlannedObject, ReleaseOptions, SourceForm, UnitGroupDecision, plan_path,
+};
 pub(crate) use self::withdrawal::WithdrawalRegister;
 
 /// The services that pages need in addition to a [`GatewayContext`]. Keeps the database open.

@@ -11,9 +11,10 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_ui::{FormFields, Page, PageError, PageResult, Pager, Viewer, render_with_status};
 
 use super::decision_form::{DecisionCard, submit_decision};
-use super::source_form::find_held_form;
+use super::options_form::find_held_form;
 use crate::navigation;
-use crate::objects::units::{self, UnitRow};
+use crate::objects::outline;
+use crate::objects::outline::UnitRow;
 
 const NAMED_MAX: usize = 10;
 
@@ -67,17 +68,17 @@ pub(crate) fn render_tlp_red_prompt(viewer: &Viewer, title: &str, form: FormFiel
 fn render_case(viewer: &Viewer, item: WorkItem, opened: OpenedItem, form: FormFields) -> PageResult {
     let OpenedItem { view, obstacle, replaces } = opened;
     let context = viewer.context();
-    let pager = Pager::new(&form, view.view().units().len(), units::UNITS_PER_PAGE, item.tlp == Tlp::Red);
+    let pager = Pager::new(&form, view.view().units().len(), outline::UNITS_PER_PAGE, item.tlp == Tlp::Red);
     let decision = DecisionCard::new(viewer, form.clone(), &item.causes);
 
     let page = CasePage {
-        page: viewer.new_page(navigation::INBOX, units::format_heading(context, &view)),
+        page: viewer.new_page(navigation::INBOX, outline::format_heading(context, &view)),
         form,
         item,
         decision: if obstacle.is_some() { decision.without_release() } else { decision },
         obstacle,
         replaces: join_abridged(replaces, NAMED_MAX),
-        units: units::build_rows_in_range(context, &view, pager.range()),
+        units: outline::build_rows_in_range(context, &view, pager.range()),
         pager,
     };
     render_with_status(page.form.status(), &page)

@@ -1,11 +1,9 @@
 //! Releasing: a document becomes a plan, which its author reads and confirms. What then waits has a page on which it is settled.
 
-mod confirm;
 mod decision_form;
 mod item;
 mod options_form;
 mod plan;
-mod source_form;
 
 use askama::Template;
 use axum::Router;
@@ -20,7 +18,7 @@ use crate::operations::{Operations, OperatorServices, plan_path};
 
 pub(crate) use self::decision_form::{DecisionCard, submit_decision};
 pub(crate) use self::item::render_tlp_red_prompt;
-pub(crate) use self::source_form::read_stored_options;
+pub(crate) use self::options_form::read_stored_options;
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {
     Router::new()
@@ -59,7 +57,7 @@ async fn serve_item(
     form: FormFields,
 ) -> PageResult {
     match (queue.as_str(), id.parse()) {
-        ("plans", Ok(id)) => confirm::serve_plan(operations, viewer, id, form).await,
+        ("plans", Ok(id)) => plan::serve_plan(operations, viewer, id, form).await,
         ("reviews", Ok(id)) => item::serve_item(operations.room, viewer, format!("review-{id}"), form).await,
         ("contributions", Ok(id)) => {
             item::serve_item(operations.room, viewer, format!("contribution-{id}"), form).await

@@ -9,7 +9,7 @@ use cresset_gateway::fixture::{TestGateway, TestPermission, TestResponse};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_ui::fixture::{Browser, account};
 
-use super::sanitise_return_path;
+use super::{encode_client_credentials, sanitise_return_path};
 use crate::{Console, ConsoleConfig, fixture};
 
 fn console(hub: &TestGateway) -> (Console, Router) {
@@ -108,4 +108,12 @@ fn signing_in_leads_to_no_other_site() {
     for next in ["", "https://other.example", "//other.example", "/\\other.example", "/\t/other.example"] {
         assert_eq!(sanitise_return_path(next), "/");
     }
+}
+
+#[test]
+fn the_client_is_named_in_one_place() {
+    assert_eq!(encode_client_credentials("a", Some("b/"), false), (Some("Basic YTpiJTJG".to_owned()), vec![]));
+    let form = vec![("client_id", "a"), ("client_secret", "b/")];
+    assert_eq!(encode_client_credentials("a", Some("b/"), true), (None, form));
+    assert_eq!(encode_client_credentials("a", None, false), (None, vec![("client_id", "a")]));
 }

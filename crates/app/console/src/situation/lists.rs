@@ -1,18 +1,22 @@
-//! Drill-down lists for the situation page, and the list of changes since the last visit.
+//! Drill-down lists for the situation page, and the list of changes since each person's last visit.
 
 use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{RawQuery, State};
 use cresset_alerts::{AlertEntry, AlertFilter, AlertService, LIMIT_MAX};
+use cresset_gateway::GatewayContext;
+use cresset_hub::access::AccountId;
+use cresset_hub::tables::Table;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
+use cresset_provenance::StoreError;
 use cresset_report::activity::{ActivityTracker, HISTORY_DAYS};
 use cresset_report::{ActivitySelection, ListedObject, OBJECTS_PATH, PAGE_SIZE, ReportObjectPage, list_open_warnings};
 use cresset_ui::text::{self, format_source_country, humanise_format_name};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
+use serde::{Deserialize, Serialize};
 
-use super::visits;
 use crate::navigation;
 
 pub(super) const WARNINGS_PATH: &str = "/situation/warnings";
@@ -175,7 +179,7 @@ pub(super) async fn show_recent_changes(
 pub(super) async fn record_visit_and_get_previous(viewer: &Viewer) -> Result<Option<u64>, PageError> {
     let context = viewer.context().clone();
     let account = viewer.account.id;
-    viewer.run_blocking_for_page(move || Ok(visits::record_visit_and_get_previous(&context, &account)?)).await
+    viewer.run_blocking_for_page(move || Ok(replace_last_visit(&context, &account)?)).await
 }
 
 /// Returns one page per selection, or nothing while the statistics are first being computed.
@@ -251,4 +255,32 @@ impl ShowListed for ListedObject {
             .collect::<Vec<_>>()
             .join(" · ")
     }
+}
+
+/// Requests that are closer together than this are one visit, so that going back and forth does not empty the list of what is new.
+const VISIT_GAP_S: u64 = 30 * 60;
+/// Minimum interval between writes of the visit time.
+const RESOLUTION_S: u64 = 60;
+
+#[derive(Default, Serialize, Deserialize)]
+struct VisitTimes {
+    /// The end of the visit before the latest one.
+    previous: Option<u64>,
+    latest: Option<u64>,
+}
+
+/// Records a request, and returns when the previous visit ended. This call blocks.
+fn replace_last_visit(context: &GatewayContext, account: &AccountId) -> Result<Option<u64>, StoreError> {
+    let rows = context.storage.open(Table::ConsoleVisits);
+    let now = context.hub.now().0;
+    let known: VisitTimes = rows.get_json(account)?.unwrap_or_default();
+    let pause = known.latest.map_or(u64::MAX, |latest| now.abs_diff(latest));
+    let previous = if pause > VISIT_GAP_S { known.latest } else { known.previous };
+    if pause >= RESOLUTION_S
+        && let Err(error) = rows.set_json(account, &VisitTimes { previous, latest: Some(now) })
+    {
+        // A full disk must not break the home page.
+        tracing::debug!(%error, "cannot store the visit time; the next list of new items will start earlier");
+    }
+    Ok(previous)
 }

@@ -3,7 +3,6 @@
 mod lists;
 #[cfg(test)]
 mod tests;
-mod visits;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +29,7 @@ use self::lists::{
     NEW_PATH, SituationState, WARNINGS_PATH, affected_countries_or_sender_country, build_selection_url,
     record_visit_and_get_previous,
 };
-use crate::alerts::present;
+use crate::alerts::forms;
 use crate::navigation;
 
 const PERIODS: [u64; 3] = [7, 30, 90];
@@ -68,7 +67,7 @@ pub(crate) fn routes(alerts: Arc<AlertService>, activity: Arc<ActivityTracker>) 
 /// Shows the open alerts, and the sharing activity of the chosen period.
 async fn show_situation(
     State((alerts, activity)): SituationState,
-    files: present::AttachmentsExtension,
+    files: forms::AttachmentsExtension,
     viewer: Viewer,
     query: FormFields,
 ) -> PageResult {
@@ -105,7 +104,7 @@ struct OpenAlerts {
 impl OpenAlerts {
     fn load(
         alerts: &AlertService,
-        files: &present::AttachmentsExtension,
+        files: &forms::AttachmentsExtension,
         reader: &Reader<'_>,
     ) -> Result<Self, PageError> {
         let mut red_count = 0;
@@ -118,7 +117,7 @@ impl OpenAlerts {
         let mut attached = BTreeSet::new();
         for entry in warnings.iter().take(DRAWN_MAX) {
             let has_sensor = entry.alert.as_ref().is_some_and(|alert| alert.sensor.is_some());
-            if has_sensor && !present::list_attachments_about(files, reader, &entry.id, 1)?.is_empty() {
+            if has_sensor && !forms::list_attachments_about(files, reader, &entry.id, 1)?.is_empty() {
                 attached.insert(entry.id.clone());
             }
         }
@@ -139,7 +138,7 @@ fn draw_situation_map(warnings: &[AlertEntry], attached: &BTreeSet<String>, tren
 
     // In reverse, so that the most severe report is drawn on top.
     for entry in warnings.iter().take(DRAWN_MAX).rev() {
-        if present::draw_sensor_geometry(&mut map, entry) && attached.contains(&entry.id) {
+        if forms::draw_sensor_geometry(&mut map, entry) && attached.contains(&entry.id) {
             map.link_last_point(
                 format!("Attachments about {}", entry.title_or_placeholder()),
                 format!("/attachments?about={}", entry.id),

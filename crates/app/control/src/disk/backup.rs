@@ -388,7 +388,7 @@ impl BackupInventory {
     }
 
     /// Notes this inventory in the `folder` of a backup.
-    pub(super) fn write(&self, folder: &Path) -> Result<(), DataDirError> {
+    fn write(&self, folder: &Path) -> Result<(), DataDirError> {
         let line = format!("{} {} {}\n", self.journal_entries, self.journal_revision_sum, self.suppression_entries);
         StateDirectory::from(folder).write(FILE, line.as_bytes())
     }

@@ -1,4 +1,4 @@
-//! Writes the audit bundle of a running or a stopped hub.
+//! Writes the audit bundle of a running or a stopped hub, with the private records that concern given hubs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cresset_api::reading::internal_principal;
 use cresset_api::routes::require_absolute_path;
-use cresset_federation::Partners;
+use cresset_federation::{Partners, TransferAudit, TransferItem, TransferShare};
 use cresset_hub::access::{AccessService, CarriedMarkings, DefaultPap, Exit, OutputTarget, Reader};
 use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
@@ -17,13 +17,18 @@ use cresset_hub::state::data_dir::DataDir;
 use cresset_hub::tables::Table;
 use cresset_hub::text::title_with_exercise_marker;
 use cresset_network::transport::Clock;
-use cresset_policy::{Client, ClientKind, ExportSurface};
+use cresset_policy::{Client, ClientKind, ExportSurface, ReleaseAudit};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, LogId, ObjectUuid, TreeSize, UnixSeconds};
+use cresset_protocol::ids::{Commitment, HubId, LeafIndex, LogId, ObjectUuid, TreeSize, UnixSeconds};
 use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
 use cresset_protocol::log::checkpoint::Origin;
+use cresset_protocol::log::fetch::FetchShare;
+use cresset_protocol::log::kinds::RecordKind;
+use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::manifest::LogManifest;
-use cresset_protocol::log::private::ReleaseShare;
+use cresset_protocol::log::private::{PublishAudit, ReleaseShare, WithdrawShare};
+use cresset_protocol::log::record::Opening;
+use cresset_protocol::log::slot::SlotAudit;
 use cresset_protocol::membership::associate::AssociateDataKind;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_provenance::export::{BackupSelection, BundleDestination, BundleScope, RecordSelection, UnfinishedBundle};
@@ -32,7 +37,6 @@ use cresset_timestamp::DIRECTORY;
 use serde_json::json;
 
 use super::confirmation::ConfirmationSnapshot;
-use super::hub_filter::HubRecordFilter;
 use super::readme::{self, BundleReadme};
 use super::types::{ExportRequest, ExportResponse, TitleSelection, WAIT_S_MAX};
 
@@ -377,7 +381,7 @@ pub(super) fn collect_roster_files(
 }
 
 /// Adds the time-stamp tokens that cover the bundle's leaves.
-pub fn add_to_bundle(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(), StoreError> {
+fn add_to_bundle(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(), StoreError> {
     let logs: Vec<_> = bundle.logs().iter().map(|listed| (listed.log, listed.size)).collect();
     for (log, size) in logs {
         for path in list_timestamp_paths(store, &log, size)? {
@@ -410,10 +414,10 @@ const BYTES_MAX: usize = 256 << 20;
 /// Titles are unverifiable, so the manifest omits their file.
 #[derive(Default)]
 struct TitlesFile {
-    pub(super) text: String,
-    pub(super) count: u64,
+    text: String,
+    count: u64,
     /// Whether titles were left out because the file is full.
-    pub(super) is_full: bool,
+    is_full: bool,
 }
 
 impl TitlesFile {
@@ -455,4 +459,106 @@ fn read_title_as_json_line(reader: &Reader<'_>, object: &ObjectUuid) -> Result<O
     let title = title_with_exercise_marker(title, grant.shows_exercise());
     let line = format!("{}\n", json!({ "object": object.hyphenated(), "title": title }));
     Ok(Some(line))
+}
+
+/// A stateful filter that decides whether each private record of a log concerns the given hubs.
+struct HubRecordFilter<'s> {
+    store: &'s Store,
+    log: LogId,
+    hubs: BTreeSet<HubId>,
+    hub_logs: BTreeSet<LogId>,
+    releases: BTreeSet<Commitment>,
+    views: BTreeSet<LeafIndex>,
+    transferred: BTreeSet<ObjectUuid>,
+}
+
+impl<'s> HubRecordFilter<'s> {
+    fn new(store: &'s Store, log: LogId, hubs: &[HubEntry]) -> Self {
+        Self {
+            store,
+            log,
+            hubs: hubs.iter().map(|hub| hub.id).collect(),
+            hub_logs: hubs.iter().flat_map(|hub| &hub.logs).map(|log| log.id).collect(),
+            releases: BTreeSet::new(),
+            views: BTreeSet::new(),
+            transferred: BTreeSet::new(),
+        }
+    }
+
+    /// Whether a private record concerns the filter's hubs. An unreadable record is excluded, because it could
+    /// concern any hub.
+    ///
+    /// Call this in log order: a record is also included if it refers to an earlier one that was.
+    fn match_and_track_record(&mut self, index: LeafIndex, leaf: &Leaf, opening: &Opening) -> Result<bool, StoreError> {
+        let audit = self.store.logs.audit_part(&self.log, index)?.map(|part| part.audit).unwrap_or_default();
+
+        let is_included = match RecordKind::of_share(&opening.share) {
+            Some(RecordKind::Release) => self.match_and_track_release(leaf, &audit),
+            Some(RecordKind::Publish) => self.match_and_track_publish(index, &audit),
+            Some(RecordKind::Withdraw) => self.is_withdrawal_of_selected_view(opening),
+            Some(RecordKind::Slot) => self.mentions_hub_logs(&audit),
+            Some(RecordKind::Fetch) => {
+                FetchShare::decode(&opening.share).is_ok_and(|fetch| self.hubs.contains(&fetch.hub))
+            }
+            Some(RecordKind::Transfer) => self.match_and_track_transfer(opening, &audit),
+            _ => false,
+        };
+        Ok(is_included)
+    }
+
+    /// Selects and remembers a release that gave anything to the hubs.
+    fn match_and_track_release(&mut self, leaf: &Leaf, audit: &[u8]) -> bool {
+        let is_to_hubs = ReleaseAudit::from_bytes(audit).is_ok_and(|table| self.releases_units_to_hubs(&table));
+        if is_to_hubs {
+            self.releases.insert(leaf.commitment);
+        }
+        is_to_hubs
+    }
+
+    /// Selects and remembers whatever a selected release sent, to any hub, because the auditor's replay counts it.
+    fn match_and_track_publish(&mut self, index: LeafIndex, audit: &[u8]) -> bool {
+        let Ok(view) = PublishAudit::decode(audit) else { return false };
+        let is_release_included = self.releases.contains(&view.release);
+        if is_release_included {
+            self.views.insert(index);
+        }
+        is_release_included
+    }
+
+    /// Whether a withdrawal refers to a Publish record that was selected.
+    fn is_withdrawal_of_selected_view(&self, opening: &Opening) -> bool {
+        let Ok(share) = WithdrawShare::decode(&opening.share) else { return false };
+        share.target_log.is_none() && self.views.contains(&share.target)
+    }
+
+    /// Whether a slot has a statement, such as a receipt, about a leaf of the hubs' logs.
+    fn mentions_hub_logs(&self, audit: &[u8]) -> bool {
+        let Ok(slot) = SlotAudit::decode(audit) else { return false };
+        slot.statements.iter().any(|statement| self.hub_logs.contains(&statement.target().log))
+    }
+
+    /// Selects a transfer that has an item which concerns the hubs.
+    fn match_and_track_transfer(&mut self, opening: &Opening, audit: &[u8]) -> bool {
+        let Ok(share) = TransferShare::decode(&opening.share) else { return false };
+        let Ok(record) = TransferAudit::decode_and_verify(audit, &share) else { return false };
+
+        // Include a record that lists an object of the given hubs, or withdraws one that an earlier record listed.
+        let mut is_included = false;
+        for item in &record.items {
+            match item {
+                TransferItem::Object(view) if view.origin.is_some_and(|origin| self.hub_logs.contains(&origin.log)) => {
+                    self.transferred.insert(view.uuid);
+                    is_included = true;
+                }
+                TransferItem::Object(_) => {}
+                TransferItem::Withdrawal(withdrawal) => is_included |= self.transferred.contains(&withdrawal.uuid),
+            }
+        }
+        is_included
+    }
+
+    fn releases_units_to_hubs(&self, table: &ReleaseAudit) -> bool {
+        let mut recipients = table.recipients.iter().enumerate();
+        recipients.any(|(at, recipient)| self.hubs.contains(&recipient.hub) && !table.released_classes(at).is_empty())
+    }
 }

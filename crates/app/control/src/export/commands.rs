@@ -31,7 +31,7 @@ pub struct ExportArguments {
     pub(crate) directory: PathBuf,
     /// Export the private records of this earlier generation of the hub's log instead of the current one.
     #[arg(long, value_name = "NUMBER")]
-    pub(crate) generation: Option<u32>,
+    generation: Option<u32>,
     /// Leave out private records before this time: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC.
     #[arg(long, value_name = "TIME", value_parser = period::parse_start)]
     pub(crate) since: Option<UnixSeconds>,
@@ -43,10 +43,10 @@ pub struct ExportArguments {
     pub(crate) hub: Vec<String>,
     /// First wait up to this long, at most 5m, for connected hubs to confirm the newest leaves [default: 2m; 0 with --json].
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds)]
-    pub(crate) wait: Option<u64>,
+    wait: Option<u64>,
     /// Add the titles of the released objects, except TLP:RED ones. The auditor cannot verify them.
     #[arg(long)]
-    pub(crate) titles: bool,
+    titles: bool,
     /// Also add titles that are TLP:RED.
     #[arg(long, requires = "titles")]
     red_titles: bool,

@@ -36,7 +36,7 @@ pub struct LogConfirmation {
 
 impl LogConfirmation {
     /// The confirmations that a leaf needs.
-    pub fn required_confirmations(&self) -> usize {
+    fn required_confirmations(&self) -> usize {
         self.majority.unwrap_or(1)
     }
 

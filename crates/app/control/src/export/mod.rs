@@ -3,7 +3,6 @@
 pub mod bundle;
 pub mod commands;
 pub mod confirmation;
-mod hub_filter;
 mod readme;
 pub mod scheduled;
 #[cfg(test)]

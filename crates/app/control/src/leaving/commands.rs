@@ -19,19 +19,19 @@ const LOOK_PERIOD: Duration = Duration::from_secs(1);
 pub struct LeaveArguments {
     /// Show what would happen, and change nothing.
     #[arg(long, required_unless_present = "confirm", conflicts_with = "confirm")]
-    pub(crate) dry_run: bool,
+    dry_run: bool,
     /// Leave now. Give this hub's domain to confirm; this cannot be undone.
     #[arg(long, value_name = "DOMAIN", requires = "reason")]
-    pub(crate) confirm: Option<String>,
+    confirm: Option<String>,
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: Option<String>,
+    reason: Option<String>,
     /// Keep another hub's object on a legal ground, which is recorded in the log; repeatable.
     #[arg(long, value_name = "UUID=GROUND", value_parser = parse_hold)]
-    pub(crate) hold: Vec<RetainedObject>,
+    hold: Vec<RetainedObject>,
     /// Where to write the proof for the officers.
     #[arg(long, short, value_name = "FILE")]
-    pub(crate) out: Option<PathBuf>,
+    out: Option<PathBuf>,
 }
 
 fn parse_hold(text: &str) -> Result<RetainedObject, &'static str> {

@@ -28,13 +28,13 @@ pub struct LogArguments {
     #[command(subcommand)]
     pub command: Option<LogCommand>,
     /// Country, domain or origin of the log [default: this hub's log].
-    pub(crate) origin: Option<String>,
+    origin: Option<String>,
     /// Index of the first entry [default: show the newest entries].
     #[arg(long, value_name = "N")]
-    pub(crate) from: Option<u64>,
+    from: Option<u64>,
     /// Show at most this many entries.
     #[arg(long, value_name = "N")]
-    pub(crate) limit: Option<u64>,
+    limit: Option<u64>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -76,7 +76,7 @@ pub(crate) fn describe_log_witness_status(anchoring: &Anchoring) -> String {
 }
 
 /// Renders a range of log entries.
-pub fn render_log(answer: &LogEntriesResponse) -> String {
+fn render_log(answer: &LogEntriesResponse) -> String {
     let mut facts = Table::new(0);
     facts.add_row(["log", &answer.origin]);
     facts.add_row(["id", &answer.log_id]);
@@ -96,7 +96,7 @@ pub fn render_log(answer: &LogEntriesResponse) -> String {
 const HASH_DIGITS: usize = 12;
 
 /// Renders the list of forked logs.
-pub fn render_evidence(answer: &EvidenceResponse) -> String {
+fn render_evidence(answer: &EvidenceResponse) -> String {
     if answer.evidence.is_empty() {
         return "No log is known to have signed two histories.\n".to_owned();
     }
@@ -120,7 +120,7 @@ fn render_tile_export(answer: &TilesResponse) -> String {
 pub struct EvidenceArguments {
     /// Write the proofs to this directory, for `cresset-audit evidence verify`.
     #[arg(long, short, value_name = "DIRECTORY")]
-    pub(crate) out: Option<PathBuf>,
+    out: Option<PathBuf>,
 }
 
 pub fn show_and_save_evidence(client: &ControlClient, arguments: &EvidenceArguments, output: Output) -> CommandResult {
@@ -158,13 +158,13 @@ pub struct ExportTilesArguments {
 #[derive(Debug, Args)]
 pub struct ProveArguments {
     /// Index of the log entry.
-    pub(crate) index: u64,
+    index: u64,
     /// Country, domain or origin of the log [default: this hub's log].
     #[arg(long, value_name = "LOG")]
-    pub(crate) log: Option<String>,
+    log: Option<String>,
     /// Where to write the proof [default: standard output].
     #[arg(long, short, value_name = "FILE")]
-    pub(crate) out: Option<PathBuf>,
+    out: Option<PathBuf>,
 }
 
 pub fn export_tiles(client: &ControlClient, arguments: &ExportTilesArguments, output: Output) -> CommandResult {

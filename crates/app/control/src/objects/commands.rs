@@ -19,16 +19,16 @@ pub(crate) const EXAMPLES: &[&str] = &["cresset show 5f1c2d8e-0d3c-4a3d-9f5e-1f0
 #[derive(Debug, Args)]
 pub struct ShowArguments {
     /// UUID of the object, or enough of its first digits to name only one.
-    pub(crate) uuid: String,
+    uuid: String,
     /// Wait up to this many seconds for the object to arrive (at most 300).
     #[arg(long, value_name = "SECONDS")]
-    pub(crate) wait: Option<u64>,
+    wait: Option<u64>,
     /// Also write a proof (C2SP tlog-proof) that the object is in its publisher's log.
     #[arg(long, value_name = "FILE")]
-    pub(crate) proof: Option<PathBuf>,
+    proof: Option<PathBuf>,
     /// Also save its content as stored here: the rule file, the file shared unchanged, or the JSON document.
     #[arg(long, short, value_name = "FILE")]
-    pub(crate) out: Option<PathBuf>,
+    out: Option<PathBuf>,
     /// Convert it to a STIX bundle or a MISP event, and report what is lost. Without `--out` the result goes to standard output.
     #[arg(long = "as", value_name = "FORMAT", value_parser = ["stix", "misp"])]
     convert_to: Option<String>,

@@ -35,7 +35,7 @@ pub enum PeerCommand {
 #[derive(Debug, Args)]
 pub struct PeerBlockArguments {
     /// Country, domain or hub id.
-    pub(crate) hub: String,
+    hub: String,
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
@@ -53,7 +53,7 @@ pub enum ReleaseCommand {
 pub struct ReleaseSwitchArguments {
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
+    reason: String,
 }
 
 #[derive(Debug, Args)]

@@ -1,19 +1,20 @@
-//! The policy in force, its history, and adopting a national bundle.
+//! The policy in force, its history, and adopting a national bundle, with what it would recall or share.
 
 pub mod commands;
-pub mod effects;
 pub(crate) mod names;
 #[cfg(test)]
 mod tests;
 pub mod text;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::Router;
 use cresset_api::caller::Caller;
 use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, OperatorAttribution, validate_operator_reason};
+use cresset_api::output::pluralise_count;
 use cresset_api::routes::run_blocking;
-use cresset_api::{Call, Operation, Routes};
+use cresset_api::{Call, Operation, Routes, Table};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::OperatorApproval;
@@ -21,15 +22,15 @@ use cresset_hub::policy::history::LoggedPolicyChange;
 use cresset_hub::policy::national::{self, AdoptionError, NationalPolicyProposal, PolicyChangeOutcome};
 use cresset_hub::policy::{self, PolicyService};
 use cresset_hub::publish::Publisher;
+use cresset_hub::review::Waiting;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use cresset_policy::engine::ENGINE_VERSION;
 use cresset_policy::{Engine, Layer, PolicyBundle};
 use cresset_protocol::ids::{ObjectUuid, PolicyDigest, UnixSeconds};
+use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_provenance::Store;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-
-use self::effects::Effects;
 
 /// The history of policy changes, and the engine that was active when it was read. Cached, because reading it scans the log.
 type PolicyChangeCache = (Arc<Engine>, Vec<LoggedPolicyChange>);
@@ -364,4 +365,48 @@ pub struct RollbackRequest {
     /// Reason; recorded with your user id.
     #[arg(long, value_name = "TEXT")]
     pub reason: String,
+}
+
+/// The stored objects that wait, or would wait, because of a policy. The keys are the inbox's causes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Effects(pub BTreeMap<String, EffectGroup>);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EffectGroup {
+    /// The number of objects.
+    pub count: usize,
+    /// The countries that would lose or get any of them.
+    pub countries: BTreeSet<String>,
+}
+
+impl Effects {
+    fn count(entries: &[Waiting], roster: &VerifiedRoster) -> Self {
+        let mut effects = Self::default();
+        for entry in entries {
+            let countries = entry.hubs.iter().filter_map(|hub| Some(roster.hub(hub)?.country.to_string()));
+            effects.add(entry.cause_names().concat(), EffectGroup { count: 1, countries: countries.collect() });
+        }
+        effects
+    }
+
+    fn add(&mut self, cause: String, more: EffectGroup) {
+        let group = self.0.entry(cause).or_default();
+        group.count += more.count;
+        group.countries.extend(more.countries);
+    }
+
+    fn render(&self) -> String {
+        let mut table = Table::new(0);
+        for (cause, EffectGroup { count, countries }) in &self.0 {
+            let countries = Vec::from_iter(countries.iter().map(String::as_str)).join(", ");
+            let effect = if cause.starts_with("recall:") {
+                format!("{} went to {countries}", pluralise_count(*count, "object"))
+            } else {
+                let whom = if countries.is_empty() { "constituents" } else { &countries };
+                format!("{} could go to {whom}", pluralise_count(*count, "kept object"))
+            };
+            table.add_row([cause.as_str(), &effect]);
+        }
+        table.render()
+    }
 }

@@ -2,13 +2,16 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 
+use clap::{Args, Subcommand};
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
 use cresset_api::output::publish::{FileOutcome, PublishText, exit_code, format_affected_objects};
 use cresset_api::output::{self, join_abridged, pluralise_count};
-use cresset_api::publish::PUBLISH;
+use cresset_api::publish::{LaneArgument, PUBLISH};
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table, files, inputs};
+use cresset_hub::duration;
 use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::{HeldObject, HoldResponse, PublishResponse, Reassessment};
@@ -18,12 +21,97 @@ use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use data_encoding::BASE64;
 use serde::Serialize;
 
-use super::suggestion::complete_suggested_command;
-use super::{ConfirmWithdrawalsResponse, HeldPublishList, holds};
-use crate::documents::{ValidatedFile, ValidatedFiles};
-use crate::policy::commands::check;
+use super::{
+    CancelPublishRequest, ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, HeldPublishList, ReassessRequest,
+    holds,
+};
+use crate::documents::{FileOptions, ValidatedFile, ValidatedFiles};
+use crate::policy::commands;
 
-pub use super::arguments::{PublishArguments, PublishCommand};
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct PublishArguments {
+    #[command(subcommand)]
+    pub command: Option<PublishCommand>,
+    /// MISP, STIX, CSAF, IntelMQ, Sigma or YARA files, or indicator lists as text, CSV or Markdown, optionally gzipped; spreadsheets (.xlsx, .ods); a directory of JSON or rule files; or `-` for standard input.
+    #[arg(required = true)]
+    pub file: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) options: FileOptions,
+    /// TLP for objects that have none: clear, green, amber, amber+strict, red. Never changes a label; recorded for the auditor.
+    #[arg(long, value_name = "TLP")]
+    pub(crate) label: Option<String>,
+    /// Replace a narrower MISP distribution of your own events: connected, all. Never changes a label; recorded for the auditor.
+    #[arg(long, value_name = "LEVEL")]
+    distribution: Option<String>,
+    /// Sharing groups by name or id, comma-separated.
+    #[arg(long, value_name = "GROUP,..")]
+    pub(crate) group: Option<String>,
+    /// Hubs by country, domain or id, or `constituents`, comma-separated. Later versions keep them until `--to all`.
+    #[arg(long, value_name = "HUB,..")]
+    pub(crate) to: Option<String>,
+    /// Send TLP:GREEN and TLP:CLEAR only to the hubs named with --to or --group.
+    #[arg(long)]
+    pub(crate) only: bool,
+    /// Delivery priority. `urgent` overtakes bulk traffic, but never overrides a label.
+    #[arg(long, value_enum, default_value = "normal")]
+    pub(crate) lane: LaneArgument,
+    /// Wait this long before sending (90s, 5m, 24h; 0 for no wait). `cresset publish undo` cancels it.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_seconds)]
+    pub(crate) hold: Option<u64>,
+    /// Have all hubs, including this one, destroy the objects at this time (2027-06-30, 2027-06-30T12:00:00Z). Later versions keep it until `none`.
+    #[arg(long, value_name = "TIME", conflicts_with = "plan")]
+    pub(crate) destroy_by: Option<String>,
+    /// Have all hubs destroy the objects after a duration (90d, 12h), or as a configured retention class says.
+    #[arg(long, value_name = "CLASS", conflicts_with = "plan")]
+    retention: Option<String>,
+    /// Let other hubs learn by private matching that this hub has these values.
+    #[arg(long, conflicts_with = "plan")]
+    matchable: bool,
+    /// A source object, as UUID or UUID@VERSION, or a file that lists sources. Repeatable. When a source is withdrawn, the hub also
+    /// withdraws the derived object. FILE.inputs beside a file adds sources for that file. A new version keeps its sources, unless
+    /// you name others or `none`.
+    #[arg(long, value_name = "UUID|LIST", conflicts_with = "plan")]
+    pub(crate) derived_from: Vec<String>,
+    /// Publish a list, a rule file or a file shared unchanged as the next version of this object.
+    #[arg(long, value_name = "UUID", conflicts_with_all = ["plan", "feed"])]
+    replaces: Option<String>,
+    /// Publish such a file as a new object, even if it has the title and half of the values of a stored one.
+    #[arg(long, conflicts_with_all = ["plan", "feed", "replaces"])]
+    new: bool,
+    /// If this publish restricts more than five stored STIX files, withdraw their earlier versions without waiting for `cresset
+    /// publish confirm`.
+    #[arg(long)]
+    confirm_withdrawals: bool,
+    /// With --feed: how much shorter than the last an edition may be without --confirm-edition [default: 50].
+    #[arg(long, value_name = "PERCENT", requires = "feed", value_parser = clap::value_parser!(u8).range(0..=100))]
+    max_drop: Option<u8>,
+    /// With --feed: publish the edition although it is empty, looks cut off, has another layout, or has lost its label.
+    #[arg(long, requires = "feed")]
+    confirm_edition: bool,
+    /// Send only if the result still matches this plan file.
+    #[arg(long, value_name = "PLAN", conflicts_with_all = ["group", "to", "only", "lane", "dry_run", "label", "distribution"])]
+    plan: Option<PathBuf>,
+    /// Show who would receive what, and send nothing.
+    #[arg(long, conflicts_with = "hold")]
+    pub(crate) dry_run: bool,
+    /// Try these national policies in the dry run: a .cedar file or a directory of them.
+    #[arg(long, value_name = "POLICIES", requires = "dry_run", conflicts_with = "plan_out")]
+    pub(crate) policy: Option<PathBuf>,
+    /// Save the plan to a file, for `cresset review plan approve` and --plan.
+    #[arg(long, value_name = "PLAN", requires = "dry_run")]
+    plan_out: Option<PathBuf>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum PublishCommand {
+    /// Cancel a publish that is on hold.
+    Undo(CancelPublishRequest),
+    /// Confirm the withdrawals that are pending because one publish restricted many stored STIX files.
+    Confirm(ConfirmWithdrawalsRequest),
+    /// Republish stored STIX files without the restrictions that no stored object imposes any more.
+    Reassess(ReassessRequest),
+}
 
 pub(crate) const EXAMPLES: &[&str] = &[
     "cresset publish event.json --dry-run",
@@ -248,7 +336,7 @@ impl BatchSender<'_> {
         let front = [inputs.unwrap_or_default().into_bytes(), front.unwrap_or_default()].concat();
         let body = self.documents.append_batch(front, batch)?;
         let sent = self.client.upload(PUBLISH, &query, body).map_err(CommandError::from);
-        sent.inspect_err(|_| self.policies.iter().for_each(|source| check::print_policy_errors(self.client, source)))
+        sent.inspect_err(|_| self.policies.iter().for_each(|source| commands::print_policy_errors(self.client, source)))
     }
 
     /// The source objects that the batch starting with `file` is derived from. A plan file already contains them.
@@ -292,7 +380,7 @@ impl BatchSender<'_> {
     }
 }
 
-pub(crate) fn render_holds(answer: &HeldPublishList) -> String {
+fn render_holds(answer: &HeldPublishList) -> String {
     if answer.holds.is_empty() {
         return "Nothing is on hold.\n".to_owned();
     }
@@ -380,6 +468,69 @@ fn prompt_to_publish(files: &[ValidatedFile], input: &mut dyn BufRead, output: &
     let mut answer = String::new();
     input.read_line(&mut answer)?;
     Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
+/// Adds the file name and the user's options to a command that the hub suggests.
+fn complete_suggested_command(suggested: &str, arguments: &PublishArguments, path: &Path) -> String {
+    let FileOptions { format, title, encoding, feed, pap, columns, seen, .. } = &arguments.options;
+    let file_options =
+        [("--format", format), ("--title", title), ("--encoding", encoding), ("--feed", feed), ("--pap", pap)];
+
+    let mut parts = Vec::new();
+    for (option, value) in file_options {
+        if let Some(value) = value {
+            parts.push(format!("{option} {}", quote_for_shell(value)));
+        }
+    }
+    parts.extend(columns.iter().map(|column| format!("--column {}", quote_for_shell(column))));
+    parts.extend(seen.iter().map(|date| format!("--seen {}", quote_for_shell(date))));
+
+    if suggested.starts_with("cresset publish ") {
+        parts.extend(format_publish_options(suggested, arguments));
+    }
+
+    parts.push(quote_for_shell(&path.to_string_lossy()));
+    suggested.replacen("FILE", &parts.join(" "), 1)
+}
+
+/// Formats the user's options that a suggested `cresset publish` command must repeat.
+fn format_publish_options(suggested: &str, arguments: &PublishArguments) -> Vec<String> {
+    // The hub may suggest its own value for any of these.
+    let replaceable = [
+        ("--label", &arguments.label),
+        ("--distribution", &arguments.distribution),
+        ("--group", &arguments.group),
+        ("--to", &arguments.to),
+        ("--destroy-by", &arguments.destroy_by),
+        ("--retention", &arguments.retention),
+        ("--replaces", &arguments.replaces),
+    ];
+
+    let mut options = Vec::new();
+    for (option, value) in replaceable {
+        if let Some(value) = value
+            && !suggested.contains(option)
+        {
+            options.push(format!("{option} {}", quote_for_shell(value)));
+        }
+    }
+
+    for input in &arguments.derived_from {
+        options.push(format!("--derived-from {}", quote_for_shell(input)));
+    }
+    let flags = [
+        ("--only", arguments.only),
+        ("--new", arguments.new),
+        ("--matchable", arguments.matchable),
+        ("--not-inspected", arguments.options.not_inspected),
+    ];
+    options.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()));
+    options
+}
+
+fn quote_for_shell(word: &str) -> String {
+    let is_plain = word.chars().all(|c| c.is_alphanumeric() || "-_./+,:=@".contains(c));
+    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

@@ -1,9 +1,7 @@
 //! Publishing a document.
 
-mod arguments;
 pub mod commands;
 pub mod holds;
-mod suggestion;
 
 use std::sync::Arc;
 

@@ -1,15 +1,21 @@
 //! `cresset hub renew`.
+//!
+//! With `--keys recovery`, the command writes the new recovery file, so the hub never sees its private key.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
+use cresset_crypto::EncryptionKeyPair;
+use cresset_hub::lifecycle::enrol::recovery::{self, RecoveryError};
+use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
+use cresset_protocol::log::manifest::LogManifest;
 use data_encoding::HEXLOWER;
 
-use super::recovery_file::NewRecoveryFile;
 use super::{KeyKind, KeyRenewalRequest, KeyRenewalResponse, RevocationResponse};
 
 pub(crate) const EXAMPLES: &[&str] = &[
@@ -42,14 +48,14 @@ pub struct RenewArguments {
     pub(crate) keys: Vec<KeyKind>,
     /// Use the new encryption key as soon as the roster lists it, without waiting for the current one to expire.
     #[arg(long)]
-    pub(crate) at_once: bool,
+    at_once: bool,
     /// Somebody may have a copy of this hub or its token: change the log, encryption, TLS, authentication, transfer and CSAF
     /// keys, and use the new ones as soon as possible.
     #[arg(long, conflicts_with_all = ["at_once", "certificate_only", "keys"])]
-    pub(crate) after_leak: bool,
+    after_leak: bool,
     /// With --after-leak: destroy the keys of an earlier request. A roster that lists them would lock this hub out.
     #[arg(long, requires = "after_leak")]
-    pub(crate) discard_waiting_keys: bool,
+    discard_waiting_keys: bool,
     /// Where to write the encrypted copy of the new keys. Keep it with the recovery file.
     #[arg(long, value_name = "FILE")]
     recovery_out: Option<PathBuf>,
@@ -115,7 +121,7 @@ fn store_and_send_request(
         file.append_keys(answer)?;
     }
     if let Some((path, supplement)) = arguments.recovery_out.as_ref().zip(answer.supplement.as_ref()) {
-        super::recovery_file::move_earlier_supplement_aside(path)?;
+        move_earlier_supplement_aside(path)?;
         files::write_decoded_hex(path, supplement)?;
     }
     if let Some(path) = &arguments.out {
@@ -240,5 +246,74 @@ fn list_next_steps(answer: &KeyRenewalResponse, arguments: &RenewArguments) -> [
             finish,
         ],
         Some(_) => ["Send the request to the issuing CA.", "They run `cresset-pki continue FILE`.", finish],
+    }
+}
+
+struct NewRecoveryFile<'a> {
+    path: &'a Path,
+    pair: EncryptionKeyPair,
+}
+
+impl<'a> NewRecoveryFile<'a> {
+    /// Creates the file, or reads the one of an earlier attempt.
+    fn read_or_create(path: &'a Path) -> Result<Self, CommandError> {
+        let pair = recovery::read_or_create(path).map_err(|error| recovery_file_error(path, error))?;
+        Ok(Self { path, pair })
+    }
+
+    /// Refuses the file of an earlier request, whose key may have leaked. That of a refused attempt has no manifest.
+    fn require_unused(&self) -> Result<(), CommandError> {
+        let file = recovery::read(self.path).map_err(|error| recovery_file_error(self.path, error))?;
+        if file.manifest.is_none() {
+            return Ok(());
+        }
+
+        let cause = "an earlier request has used this recovery key; choose a new path for --recovery-key-out";
+        Err(CommandError::file_error(self.path, io::Error::other(cause)))
+    }
+
+    fn to_public_hex(&self) -> String {
+        HEXLOWER.encode(self.pair.public().as_bytes())
+    }
+
+    /// Adds the hub's identity and new keys, so that the file needs no supplement.
+    fn append_keys(&self, answer: &KeyRenewalResponse) -> Result<(), CommandError> {
+        let manifest =
+            LogManifest::decode(&decode_hex(answer.manifest.as_deref())?).map_err(|_| CommandError::BadAnswer)?;
+        let supplement = RecoverySupplement::from_bytes(&decode_hex(answer.supplement.as_deref())?)
+            .map_err(|_| CommandError::BadAnswer)?;
+        let keys = supplement.decrypt_keys(&self.pair).map_err(|_| CommandError::BadAnswer)?;
+
+        recovery::append_missing_parts(self.path, &keys, &manifest, supplement.software_keys.as_ref())
+            .map_err(|error| recovery_file_error(self.path, error))
+    }
+}
+
+/// Renames a supplement that a new one would overwrite. It may have the only copy of keys that are in use.
+fn move_earlier_supplement_aside(path: &Path) -> Result<(), CommandError> {
+    let is_supplement =
+        path.is_file() && std::fs::read(path).is_ok_and(|bytes| RecoverySupplement::from_bytes(&bytes).is_ok());
+    if !is_supplement {
+        return Ok(());
+    }
+
+    let mut number = 1;
+    while path.with_added_extension(number.to_string()).exists() {
+        number += 1;
+    }
+    let aside = path.with_added_extension(number.to_string());
+    std::fs::rename(path, &aside).map_err(|error| CommandError::file_error(path, error))?;
+    eprintln!("warning: the earlier supplement is now `{}`; keep it too", aside.display());
+    Ok(())
+}
+
+fn decode_hex(field: Option<&str>) -> Result<Vec<u8>, CommandError> {
+    field.and_then(|hex| HEXLOWER.decode(hex.as_bytes()).ok()).ok_or(CommandError::BadAnswer)
+}
+
+fn recovery_file_error(path: &Path, error: RecoveryError) -> CommandError {
+    match error {
+        RecoveryError::Io { source, .. } => CommandError::file_error(path, source),
+        error => CommandError::file_error(path, io::Error::other(error)),
     }
 }

@@ -1,7 +1,6 @@
 //! New keys, certificates and revocation lists.
 
 pub mod commands;
-mod recovery_file;
 
 use std::ops::Not;
 use std::sync::Arc;
@@ -22,7 +21,7 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
 use crate::status::StatusService;
-use crate::status::monitors::{CsafKeyMonitor, TransferMonitor};
+use crate::status::types::{CsafKeyMonitor, TransferMonitor};
 
 /// The holders of the keys that a renewal can replace.
 #[derive(Clone)]

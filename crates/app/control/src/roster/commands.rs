@@ -46,17 +46,17 @@ pub fn upload_rosters(client: &ControlClient, rosters: Vec<SignedRoster>) -> Res
 #[derive(Debug, Args)]
 pub struct RosterSwitchArguments {
     /// The officers' newest roster.cbor.
-    pub(crate) file: PathBuf,
+    file: PathBuf,
     /// The digest of its newest version, as other hubs read it to you from `cresset-pki roster show`.
     #[arg(long, value_name = "HEX")]
-    pub(crate) digest: String,
+    digest: String,
 }
 
 /// Submits this user's approval of another chain. The hub switches to it once two users have approved.
 pub fn switch_chain(client: &ControlClient, arguments: &RosterSwitchArguments, output: Output) -> CommandResult {
     let file = files::read_file_or_stdin(&arguments.file, ROSTER_CHAIN_BYTES_MAX)?;
     let query = ConsentQuery { digest: arguments.digest.clone() };
-    let answer = client.upload(super::switch::SWITCH, &query, file)?;
+    let answer = client.upload(super::consent::SWITCH, &query, file)?;
 
     if answer.until.is_some() {
         output.print(&answer, |answer| render_first_approval(&answer.users, answer.version, answer.until));
@@ -75,13 +75,13 @@ pub fn switch_chain(client: &ControlClient, arguments: &RosterSwitchArguments, o
 #[derive(Debug, Args)]
 pub struct RosterConsentArguments {
     /// Unsigned roster from the new officers. `cresset-pki roster diff --body` shows what it changes.
-    pub(crate) body: PathBuf,
+    body: PathBuf,
     /// Its digest, obtained through a second channel such as the telephone.
     #[arg(long, value_name = "HEX")]
     pub(crate) digest: String,
     /// Where to write the proof for the officers.
     #[arg(long, short, value_name = "FILE")]
-    pub(crate) out: PathBuf,
+    out: PathBuf,
 }
 
 /// Submits this user's approval of a rescue roster. Once two users have approved, writes the proof for the
@@ -117,7 +117,7 @@ fn render_first_approval(users: &[u32], version: u64, until: Option<u64>) -> Str
 }
 
 /// Renders the result of `cresset roster import`.
-pub fn render_import(answer: &RosterImportResponse) -> String {
+fn render_import(answer: &RosterImportResponse) -> String {
     let suspended = answer.suspended.iter().map(|hub| {
         let officer = escape_untrusted(&hub.officer);
         let until = format_utc_time(hub.until);

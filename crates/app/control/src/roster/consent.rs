@@ -1,4 +1,6 @@
-//! This hub's consent to a rescue roster: a member list that the hubs approve because too few officers are left to sign it.
+//! What hubs decide when the officers cannot: consent to a rescue roster, and moving to the chain of rosters that most hubs follow.
+
+use std::sync::Arc;
 
 use axum::Router;
 use cresset_api::orders::{OperatorActionRecord, OperatorAttribution};
@@ -6,13 +8,16 @@ use cresset_api::routes::run_blocking;
 use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_crypto::Verifier;
 use cresset_hub::error::ServiceError;
+use cresset_hub::lifecycle::LifecycleService;
+use cresset_hub::lifecycle::renewal::listing::find_key_mismatches_in;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::records::LeafMaker;
 use cresset_hub::log::two_person::{OperatorApproval, TwoPersonOutcome};
 use cresset_protocol::ids::{Binding, LeafIndex, RosterDigest, RosterVersion};
-use cresset_protocol::limits::ROSTER_BYTES_MAX;
+use cresset_protocol::limits::{ROSTER_BYTES_MAX, ROSTER_CHAIN_BYTES_MAX};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{PublicShare, RosterShare};
+use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::rescue::Consent;
 use cresset_protocol::suite::Suite;
@@ -22,7 +27,7 @@ use cresset_provenance::own_log::PublishKey;
 use cresset_provenance::{AppendResponse, NewLeaf};
 use data_encoding::HEXLOWER;
 
-use super::{ConsentQuery, ConsentResponse, LoggedConsent};
+use super::{ConsentQuery, ConsentResponse, LoggedConsent, SwitchResponse};
 use crate::log::LogQueryService;
 
 /// Request: `digest`; body: an unsigned roster body with this digest.
@@ -128,4 +133,59 @@ fn append_consent_leaf(log: &LocalLog, successor: RosterDigest) -> Result<LeafIn
         AppendResponse::Refused(error) => Err(ServiceError::from(&*error)),
         _ => Err(ServiceError::busy()),
     }
+}
+
+/// Request: `digest`; body: a roster file from version 0 whose newest version has this digest.
+/// Response: the caller's confirmation, by Unix user, that this hub is to follow that chain (5.5): `version`, `digest`,
+/// `users`, and `until` while a second user has to confirm.
+pub(crate) const SWITCH: Operation<ConsentQuery, SwitchResponse> = Operation::post_query("/v1/roster/switch");
+
+pub(crate) fn switch_routes(lifecycle: Arc<LifecycleService>) -> Router {
+    Routes::new(lifecycle)
+        .awaiting(SWITCH, async |lifecycle, mut call, query| {
+            let uid = call.caller.require_uid()?;
+            let file = call.read_upload(ROSTER_CHAIN_BYTES_MAX).await?;
+            Ok(run_blocking(move || approve_and_switch(&lifecycle, uid, &query.digest, &file)).await?)
+        })
+        .finish()
+}
+
+/// Records one operator's approval of the chain in `bytes`, and switches to it if this is the second.
+fn approve_and_switch(
+    lifecycle: &LifecycleService,
+    uid: u32,
+    digest: &str,
+    bytes: &[u8],
+) -> Result<SwitchResponse, ServiceError> {
+    let log = &lifecycle.log;
+    let now = log.now();
+    let file = RosterFile::from_bytes(bytes).map_err(ServiceError::integrity_error)?;
+    let chain = log.membership.verify_other_chain(&file, digest, now).map_err(|error| {
+        ServiceError::integrity_error(error)
+            .with_hint("use the officers' newest roster.cbor, and the digest that two other hubs read to you")
+    })?;
+    let version = chain.current().version().0;
+
+    // The hub may have renewed its keys on the chain that it leaves, and destroyed those that the other lists.
+    let mismatches = find_key_mismatches_in(lifecycle, &chain.current()).map_err(ServiceError::internal)?;
+    if !mismatches.is_empty() {
+        let message = format!("that chain lists what this hub does not have: {}", mismatches.join(", "));
+        return Err(ServiceError::integrity_error(message)
+            .with_hint("the officers must list this hub's present keys first; see docs/guides/lose-a-token.md"));
+    }
+
+    let by = OperatorAttribution { uid, reason: format!("digest {digest}"), at: now.0 };
+    OperatorActionRecord { order: format!("switch to the chain of roster version {version}"), by }
+        .write_or_fail(log)?;
+
+    // The prefix keeps this apart from a consent to a rescue with the same digest.
+    let approval = OperatorApproval { uid, about: format!("switch {digest}"), reason: String::new(), at: now };
+    let (users, until) = match log.state.roster_approvals.record_approval(approval) {
+        TwoPersonOutcome::First { until } => (vec![uid], Some(until.0)),
+        TwoPersonOutcome::Both { first } => {
+            log.membership.switch_to_chain(chain, now).map_err(ServiceError::integrity_error)?;
+            (vec![first.uid, uid], None)
+        }
+    };
+    Ok(SwitchResponse { version, digest: digest.to_owned(), users, until })
 }

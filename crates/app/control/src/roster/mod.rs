@@ -2,7 +2,6 @@
 
 pub mod commands;
 pub(crate) mod consent;
-pub(crate) mod switch;
 
 use std::sync::Arc;
 

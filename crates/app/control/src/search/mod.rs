@@ -2,7 +2,6 @@
 
 pub mod commands;
 pub mod listing;
-pub mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,7 +32,7 @@ use crate::log::Anchoring;
 use crate::objects::{ObjectQueryService, ObjectSummary, label_unit};
 
 /// Maximum request size; enough for a thousand long URLs.
-pub(super) const ORDER_BYTES_MAX: usize = 4 << 20;
+const ORDER_BYTES_MAX: usize = 4 << 20;
 
 /// Searches stored objects by value.
 #[derive(Clone)]

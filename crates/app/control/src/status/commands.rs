@@ -24,7 +24,7 @@ pub fn show_status(client: &ControlClient, output: Output) -> CommandResult {
 const NORMAL_EXTRACT_LAG: u64 = 100;
 
 /// Renders the output of `cresset peer list`.
-pub fn render_peers(answer: &PeersResponse) -> String {
+fn render_peers(answer: &PeersResponse) -> String {
     let mut table = Table::with_heading(
         0,
         &["hub", "domain", "standing", "session", "mirrored", "lag", "pq", "log", "head", "wire"],
@@ -65,7 +65,7 @@ pub fn render_peers(answer: &PeersResponse) -> String {
 }
 
 /// Renders the output of `cresset status`.
-pub fn render_status(answer: &StatusResponse) -> String {
+fn render_status(answer: &StatusResponse) -> String {
     let mut table = Table::new(0);
     table.add_row(["hub", &answer.hub]);
     table.add_row(["consortium", &format!("{} ({})", answer.consortium, answer.consortium_id)]);

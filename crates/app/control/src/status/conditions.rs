@@ -1,17 +1,24 @@
-//! States of the hub that notification channels can subscribe to.
+//! Reports what needs attention to notification channels, the service log and the work queue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use cresset_cli::deadlines::{Deadline, DeadlineKind};
+use cresset_gateway::TargetStatus;
 use cresset_gateway::accounts::Accounts;
-use cresset_hub::access::AccountId;
+use cresset_gateway::work::{WorkItem, WorkKind, WorkSource, derive_version};
+use cresset_hub::access::{AccountId, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::format_utc_time;
 use cresset_notify::{ConditionSource, HubCondition, NotificationTopic};
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::object::marking::Tlp;
+use data_encoding::HEXLOWER;
 
-use super::{StatusService, checks};
+use super::StatusService;
+use super::checks::{self, Verdict};
+use super::types::PeerResponse;
 
 /// Days before the expiry of an API key at which it is reported; 0 is the expiry itself.
 const REMINDER_DAYS: [u64; 4] = [0, 1, 7, 21];
@@ -112,6 +119,141 @@ fn build_expiry_reminder(what: &str, end: UnixSeconds, now: UnixSeconds, remedy:
         format!("{what} {} {}. {remedy}", if left == 0 { "expired at" } else { "expires at" }, format_utc_time(end.0));
     let is_recent = now.0.saturating_sub(end.0) < EXPIRED_S_MAX;
     is_recent.then(|| HubCondition { key: format!("{what}/{}/{days}", end.0), text, after_s: 0 })
+}
+
+const PERIOD: Duration = Duration::from_secs(30);
+
+/// Logs each warning when it appears or changes, and daily while it lasts. Never returns.
+pub async fn log_warnings_periodically(status: StatusService) {
+    let mut logged = BTreeSet::new();
+    loop {
+        let current = collect_current_warnings(&status);
+        for (_, has_failed, text) in current.difference(&logged) {
+            if *has_failed {
+                tracing::error!("{text}");
+            } else {
+                tracing::warn!("{text}");
+            }
+        }
+
+        logged = current;
+        tokio::time::sleep(PERIOD).await;
+    }
+}
+
+/// Checks clocks, deadlines and free space, and returns each warning as its day, whether it is a failure, and its text.
+fn collect_current_warnings(status: &StatusService) -> BTreeSet<(u64, bool, String)> {
+    let now = status.log.now();
+    let findings = cresset_tasks::block_in_place(|| {
+        let mut findings = vec![checks::check_clocks(&status.list_peers().peers, now)];
+        findings.extend(checks::check_confirmed_time(status.log.confirmed_clock.lag_s()));
+        findings.extend(status.collect_deadlines().iter().map(|deadline| checks::check_deadline(deadline, now)));
+        findings
+    });
+
+    // The day is part of each entry, so that a lasting warning counts as new once a day.
+    let day = now.0 / SECONDS_PER_DAY;
+    let mut current = BTreeSet::new();
+    for finding in &findings {
+        if let Some(text) = checks::format_warning(finding) {
+            current.insert((day, finding.verdict == Verdict::Fail, text));
+        }
+    }
+    current.extend(status.disk.format_space_warning().map(|text| (day, status.log.disk.is_full(), text)));
+    current
+}
+
+/// A shorter absence is a restart of either hub, and no work.
+const ABSENCE_GRACE_S: u64 = 30;
+const VERSION_LIFETIME: Duration = Duration::from_secs(5);
+
+/// The members that have been away for longer than a restart takes.
+pub struct AbsentHubs(pub StatusService);
+
+impl AbsentHubs {
+    /// Each with the start of its absence.
+    fn list_peers(&self) -> Vec<(PeerResponse, u64)> {
+        let now = self.0.log.now().0;
+        let is_lasting = |since: &u64| now.saturating_sub(self.0.started.0.max(*since)) >= ABSENCE_GRACE_S;
+        let peers = self.0.list_peers().peers.into_iter();
+        peers.filter_map(|peer| peer.away_since.filter(is_lasting).map(|since| (peer, since))).collect()
+    }
+}
+
+impl WorkSource for AbsentHubs {
+    fn prefixes(&self) -> &'static [&'static str] {
+        &["hub"]
+    }
+
+    fn list_work(&self, _: &Reader<'_>) -> Result<Vec<WorkItem>, ServiceError> {
+        let build_item = |(peer, since): (PeerResponse, u64)| WorkItem {
+            title: format!("{} {} is not connected", peer.country, peer.domain),
+            summary: "If it lasts, call its duty contact".to_owned(),
+            path: "/consortium".to_owned(),
+            command: "cresset peer contacts".to_owned(),
+            ..WorkItem::new(WorkKind::AbsentHub, format!("hub-{}", peer.domain), Tlp::Green, since)
+        };
+        Ok(self.list_peers().into_iter().map(build_item).collect())
+    }
+
+    fn version(&self) -> Result<u64, ServiceError> {
+        Ok(derive_version(Vec::from_iter(self.list_peers().into_iter().map(|(peer, _)| peer.hub))))
+    }
+
+    fn version_lifetime(&self) -> Duration {
+        VERSION_LIFETIME
+    }
+}
+
+/// The hub's own retries get over a shorter outage, such as a restart of the other system.
+const OUTAGE_GRACE_S: u64 = 300;
+
+/// The connectors whose every attempt has failed for some minutes. A failing mail channel cannot say so itself.
+pub struct FailingConnectors(pub StatusService);
+
+impl FailingConnectors {
+    /// Each with the time of its first failure.
+    fn list_connectors(&self) -> Vec<(TargetStatus, u64)> {
+        let now = self.0.log.now().0;
+        let is_lasting = |since: &u64| now.saturating_sub(*since) >= OUTAGE_GRACE_S;
+        let targets = self.0.targets.list_statuses().into_iter();
+        targets.filter_map(|target| target.failing_since.filter(is_lasting).map(|since| (target, since))).collect()
+    }
+}
+
+impl WorkSource for FailingConnectors {
+    fn prefixes(&self) -> &'static [&'static str] {
+        &["connection"]
+    }
+
+    fn list_work(&self, _: &Reader<'_>) -> Result<Vec<WorkItem>, ServiceError> {
+        // The backlog is left out, because it also counts objects that the reader may not see.
+        let build_item = |(target, since): (TargetStatus, u64)| WorkItem {
+            title: format!("The connection {} ({}) fails", target.name, target.kind),
+            summary: "No attempt has succeeded".to_owned(),
+            details: Vec::from_iter(target.error.as_ref().map(|error| error.message.clone())),
+            path: "/connections".to_owned(),
+            command: "cresset doctor".to_owned(),
+            ..WorkItem::new(WorkKind::Connection, derive_id(&target), Tlp::Green, since)
+        };
+        Ok(self.list_connectors().into_iter().map(build_item).collect())
+    }
+
+    fn version(&self) -> Result<u64, ServiceError> {
+        Ok(derive_version(Vec::from_iter(self.list_connectors().iter().map(|(target, _)| derive_id(target)))))
+    }
+
+    fn version_lifetime(&self) -> Duration {
+        VERSION_LIFETIME
+    }
+}
+
+/// An id is part of an address, so a name with other than plain characters is written in hexadecimal.
+fn derive_id(TargetStatus { kind, name, .. }: &TargetStatus) -> String {
+    if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
+        return format!("connection-{kind}-{name}");
+    }
+    format!("connection-{kind}.{}", HEXLOWER.encode(name.as_bytes()))
 }
 
 #[cfg(test)]

@@ -6,12 +6,9 @@ pub mod commands;
 pub mod conditions;
 pub mod deadlines;
 pub mod metrics;
-pub mod monitors;
-pub mod service_log;
 pub mod token;
 pub mod types;
 pub(crate) mod warnings;
-pub mod work_items;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -43,9 +40,9 @@ use cresset_provenance::postgres::Lease;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use self::monitors::{AccountMonitor, BlockListMonitor, CsafKeyMonitor, TransferMonitor};
 use self::types::{
-    CappedCount, LastDial, PeerConnectionState, PeerResponse, PeerStatus, PeersResponse, QueuedObjects, StatusResponse,
+    AccountMonitor, BlockListMonitor, CappedCount, CsafKeyMonitor, LastDial, PeerConnectionState, PeerResponse,
+    PeerStatus, PeersResponse, QueuedObjects, StatusResponse, TransferMonitor,
 };
 use crate::connectors::{ConnectorRegistry, TimestampStatus};
 use crate::contacts::ContactService;

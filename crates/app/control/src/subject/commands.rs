@@ -391,7 +391,7 @@ fn describe_planned_action(object: &SubjectObjectMatch, rest: &RemainderAction) 
 }
 
 /// Renders the result of an erasure or rectification.
-pub fn render_erasure(report: &ErasureReport) -> String {
+fn render_erasure(report: &ErasureReport) -> String {
     let mut table = Table::new(2);
     for object in &report.objects {
         table.add_row([&object.uuid, &describe_erasure_steps(object)]);

@@ -1,8 +1,11 @@
 //! Requests of data subjects. The value travels in request bodies only, which are never logged.
+//!
+//! An answer names the accounts that may read the value. Most reads are not recorded, so each of them may have it.
 
 pub mod commands;
-mod readers;
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use axum::Router;
@@ -10,13 +13,16 @@ use cresset_api::caller::Caller;
 use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, validate_operator_reason};
 use cresset_api::{Operation, Routes};
 use cresset_gateway::GatewayContext;
-use cresset_gateway::accounts::Accounts;
-use cresset_hub::access::{AccessService, AccountId};
+use cresset_gateway::accounts::{AccountIndex, Accounts};
+use cresset_hub::access::{AccessService, AccountId, ObjectHandle, OutputTarget, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{
     DataSubjectService, ErasureReport, GatewayData, SubjectAllowRequest, SubjectDataRecipient, SubjectEraseRequest,
-    SubjectFindRequest, SubjectSearchResults, SubjectValueMatcher,
+    SubjectFindRequest, SubjectObjectMatch, SubjectSearchResults, SubjectValueMatcher,
 };
+use cresset_protocol::ids::ObjectUuid;
+
+use crate::inbox::operator_principal;
 
 /// Maximum request size; a request lists all items of a plan.
 const REQUEST_BYTES_MAX: usize = 16 << 20;
@@ -82,7 +88,7 @@ impl SubjectRequests {
         }
 
         let needle = SubjectValueMatcher::new(&request.value)?;
-        readers::add_possible_readers(&self.access, &accounts, &needle, &mut findings.objects)?;
+        add_possible_readers(&self.access, &accounts, &needle, &mut findings.objects)?;
         if findings.next.is_none() {
             findings.kept.extend(self.action_log.find_actions_with_value(&needle)?);
         }
@@ -90,11 +96,7 @@ impl SubjectRequests {
     }
 
     /// Executes part of an erasure plan, and records the operator.
-    pub fn run_erasure_step(
-        &self,
-        caller: Caller,
-        request: SubjectEraseRequest,
-    ) -> Result<ErasureReport, ServiceError> {
+    fn run_erasure_step(&self, caller: Caller, request: SubjectEraseRequest) -> Result<ErasureReport, ServiceError> {
         let uid = caller.require_uid()?;
         let reason = validate_operator_reason(request.reason.clone())?;
         let erasure = self.subjects.erase_or_correct_value(&request, uid)?;
@@ -118,4 +120,65 @@ impl SubjectRequests {
         self.subjects.lift_value_suppression(request)?;
         Ok(self.action_log.record_action(uid, "allow an erased value again".to_owned(), reason))
     }
+}
+
+/// A stored version that has the value.
+struct Version {
+    handle: ObjectHandle,
+    /// Whether a grant shows the value, by its digest. Many accounts have the same grant.
+    shows_value: HashMap<u64, bool>,
+}
+
+/// Adds to each object the accounts to which policy shows the value, in any stored version.
+fn add_possible_readers(
+    access: &AccessService,
+    accounts: &AccountIndex,
+    needle: &SubjectValueMatcher,
+    objects: &mut [SubjectObjectMatch],
+) -> Result<(), ServiceError> {
+    let request = Arc::new(());
+    let read_as = |principal| {
+        access.reader(principal, OutputTarget::INTERACTIVE, Arc::downgrade(&request)).with_red().for_internal_use()
+    };
+
+    let operator = read_as(operator_principal());
+    for object in objects {
+        let uuid = ObjectUuid::parse_hyphenated(&object.uuid).map_err(ServiceError::internal)?;
+        let mut versions = Vec::new();
+        for handle in operator.list_version_handles(&uuid)? {
+            if object.versions.contains(&handle.object.version.0) {
+                versions.push(Version { handle, shows_value: HashMap::new() });
+            }
+        }
+
+        for account in accounts.all() {
+            if can_read_value(&read_as(account.principal()), &mut versions, needle)? {
+                object.accounts.insert(SubjectDataRecipient { name: account.name.clone(), how: "may read".to_owned() });
+            }
+        }
+    }
+    Ok(())
+}
+
+fn can_read_value(
+    reader: &Reader<'_>,
+    versions: &mut [Version],
+    needle: &SubjectValueMatcher,
+) -> Result<bool, ServiceError> {
+    for Version { handle, shows_value } in versions {
+        let Some(grant) = reader.resolve_visibility(handle)?.grant() else { continue };
+        let has_value = match shows_value.entry(grant.digest()) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(unknown) => {
+                let shown = reader.open_version_unlogged(handle)?;
+                *unknown
+                    .insert(shown.is_some_and(|shown| shown.view().units().iter().any(|unit| needle.is_in_unit(&unit))))
+            }
+        };
+
+        if has_value {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -2,15 +2,18 @@
 
 pub mod commands;
 pub mod types;
-pub mod work_items;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use cresset_api::caller::Caller;
 use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, validate_operator_reason};
+use cresset_api::output::pluralise_count;
 use cresset_api::{ApiError, Call, Operation, Routes};
+use cresset_gateway::work::{WorkItem, WorkKind, WorkSource, derive_version};
+use cresset_hub::access::Reader;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, withdrawals};
@@ -21,6 +24,7 @@ use cresset_hub::withdrawal::{
 use cresset_misp::MispGateway;
 use cresset_network::Receipt;
 use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::object::marking::Tlp;
 use cresset_tasks::block_in_place;
 use serde::{Deserialize, Serialize};
 
@@ -402,4 +406,46 @@ fn build_not_withdrawn_error(uuid: &ObjectUuid) -> ServiceError {
         uuid.hyphenated()
     ))
     .with_hint("`cresset object withdrawals` lists them")
+}
+
+const VERSION_LIFETIME: Duration = Duration::from_secs(5);
+
+/// One item for each hub that has withdrawn such copies, since a mass withdrawal is one decision.
+pub struct UnconfirmedDestructions(pub WithdrawalService);
+
+impl WorkSource for UnconfirmedDestructions {
+    fn prefixes(&self) -> &'static [&'static str] {
+        &["withdrawal"]
+    }
+
+    fn list_work(&self, reader: &Reader<'_>) -> Result<Vec<WorkItem>, ServiceError> {
+        let mut by_hub = BTreeMap::<String, Vec<ReceivedWithdrawal>>::new();
+        for withdrawal in self.0.list_awaiting_confirmation()? {
+            let Some(newest) = reader.list_version_handles(&parse_uuid(&withdrawal.object)?)?.pop() else { continue };
+            if reader.with_red().decide_grant_uncached(&newest)?.is_some() {
+                by_hub.entry(withdrawal.domain.clone()).or_default().push(withdrawal);
+            }
+        }
+
+        let build_item = |withdrawals: Vec<ReceivedWithdrawal>| {
+            let oldest = withdrawals.iter().min_by_key(|withdrawal| withdrawal.at)?;
+            let ReceivedWithdrawal { object, country, domain, class, at, .. } = oldest;
+            Some(WorkItem {
+                title: format!("{country} {domain} has withdrawn {}", pluralise_count(withdrawals.len(), "object")),
+                summary: format!("Class {class}: a person decides whether the copy here is destroyed"),
+                path: format!("/withdrawals/{object}"),
+                command: format!("cresset object withdrawals {object}"),
+                ..WorkItem::new(WorkKind::Withdrawal, format!("withdrawal-{domain}"), Tlp::Green, *at)
+            })
+        };
+        Ok(by_hub.into_values().filter_map(build_item).collect())
+    }
+
+    fn version(&self) -> Result<u64, ServiceError> {
+        Ok(derive_version(Vec::from_iter(self.0.list_awaiting_confirmation()?.into_iter().map(|one| one.object))))
+    }
+
+    fn version_lifetime(&self) -> Duration {
+        VERSION_LIFETIME
+    }
 }

@@ -6,9 +6,7 @@
 
 mod draft;
 mod new_case;
-mod newcomers;
 mod notes;
-mod read;
 mod work;
 
 pub use self::draft::{CaseForm, HUBS_TAG_PREFIX, NoteForm, PublishDraft, format_hubs_tag};
@@ -18,5 +16,5 @@ pub use self::notes::{
     has_red_notes, list_object_notes,
 };
 pub use crate::case_identity::{DESCRIPTION_REPORT, is_case};
-pub use read::CaseFilter;
+pub use notes::CaseFilter;
 pub use work::CaseWork;

@@ -1,4 +1,6 @@
-//! Reads the annotation events about an object into what readers get of cases and notes. Times are POSIX seconds.
+//! Reads annotation events into what readers get of notes and cases: lists and time lines.
+//!
+//! Times are POSIX seconds.
 //!
 //! An entry that links an object is shown only if the reader may see that object.
 
@@ -8,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_gateway::HubInfo;
 use cresset_hub::access::{AuthorisedView, Memo, ObjectHandle, Query, ReadGrant, Reader, VisibleObject};
 use cresset_hub::error::ServiceError;
-use cresset_interop::alert::tlp_label;
+use cresset_interop::alert::{MessageKind, tlp_label};
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::served::{annotation_events, is_annotation_event, is_true};
 use cresset_protocol::ids::{HubId, ObjectUuid};
@@ -18,9 +20,9 @@ use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::case_identity::{ADDITION_TITLE, NOTE_TITLE, is_case};
-use crate::service::is_imported_from_other_consortium;
-use crate::views::HubName;
+use crate::case_identity::{ADDITION_TITLE, DESCRIPTION_REPORT, NOTE_TITLE, case_id_range, is_case};
+use crate::service::{AlertService, is_imported_from_other_consortium};
+use crate::views::{HubName, MessageEntry};
 
 /// Maximum number of entries about one object, and on one time line.
 const ENTRIES_MAX: usize = 1_000;
@@ -82,7 +84,7 @@ pub fn find_annotated_object(reader: &Reader<'_>, note: &AuthorisedView) -> Resu
 /// Sorts a time line by time, limits it to [`ENTRIES_MAX`] entries, and returns whether any were removed.
 ///
 /// It removes the oldest entries of the hubs that wrote the most, so that one hub cannot displace the entries of the others.
-pub(super) fn sort_and_trim_timeline(timeline: &mut Vec<TimelineEntry>) -> bool {
+fn sort_and_trim_timeline(timeline: &mut Vec<TimelineEntry>) -> bool {
     timeline.sort_by_key(|entry| entry.at);
     if timeline.len() <= ENTRIES_MAX {
         return false;
@@ -159,12 +161,12 @@ pub(super) fn rebuild_visible_misp_event(opened: &AuthorisedView) -> Option<Valu
     Some(document.get_mut("Event").map(Value::take).unwrap_or(document))
 }
 
-pub(super) fn iter_undeleted_elements<'v>(event: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
+fn iter_undeleted_elements<'v>(event: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
     let all = event.get(key).and_then(Value::as_array).into_iter().flatten();
     all.filter(|member| !is_true(member.get("deleted")))
 }
 
-pub(super) fn get_text<'v>(element: &'v Value, key: &str) -> &'v str {
+fn get_text<'v>(element: &'v Value, key: &str) -> &'v str {
     element.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
@@ -415,6 +417,188 @@ impl TimelineEntryKind {
             Self::FalsePositive => "False-positive report",
         }
     }
+}
+
+/// Maximum number of cases in a list.
+const CASES_MAX: usize = 1_000;
+/// MISP's `analysis` of a complete event.
+const COMPLETE: &str = "2";
+
+/// Selects the cases to list.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct CaseFilter {
+    /// Only cases that are not closed.
+    pub open: bool,
+    /// Maximum number of cases: 100 by default, at most 1,000.
+    pub limit: usize,
+}
+
+impl Default for CaseFilter {
+    fn default() -> Self {
+        Self { open: false, limit: 100 }
+    }
+}
+
+impl AlertService {
+    /// Lists the cases that the reader sees, the most recently changed first. No TLP:RED is read.
+    pub fn list_cases(&self, reader: &Reader<'_>, filter: &CaseFilter) -> Result<CaseList, ServiceError> {
+        let candidates = list_cases_by_last_update(reader)?;
+
+        // Read one case beyond the limit, to learn whether there are more.
+        let limit = filter.limit.min(CASES_MAX);
+        let reader_without_red = reader.without_red_or_authorship();
+        let mut cases = Vec::new();
+        for (updated, case) in candidates {
+            let event = reader_without_red
+                .open(&case.handle)?
+                .and_then(|opened| rebuild_visible_misp_event(&opened))
+                .unwrap_or_default();
+            let entry = self.build_case_entry(&case, &event, updated);
+            if filter.open && entry.closed {
+                continue;
+            }
+            cases.push(entry);
+            if cases.len() > limit {
+                break;
+            }
+        }
+
+        let more = cases.len() > limit;
+        cases.truncate(limit);
+        Ok(CaseList { cases, more })
+    }
+
+    /// One case with its time line; `None` if it is absent or hidden. Reading TLP:RED is logged.
+    pub fn read_case(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<CaseDetail>, ServiceError> {
+        if !is_case(id) {
+            return Ok(None);
+        }
+        let Some(opened) = reader.get(id)? else { return Ok(None) };
+        let Some(event) = rebuild_visible_misp_event(&opened) else { return Ok(None) };
+        let Some(NoteList { notes: timeline, more }) = self.read_case_timeline(reader, id)? else { return Ok(None) };
+
+        let case = VisibleObject { handle: opened.handle().clone(), grant: opened.grant().clone() };
+        Ok(Some(CaseDetail {
+            case: self.build_case_entry(&case, &event, find_last_update(reader, &case)?),
+            description: find_description(&event).to_owned(),
+            timeline,
+            more,
+        }))
+    }
+
+    /// Gathers the newest notes and messages on a case and on its objects; `None` if the case is absent or hidden.
+    fn read_case_timeline(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<NoteList>, ServiceError> {
+        // Begin with the notes, additions and messages on the case itself.
+        let Some(NoteList { notes: mut timeline, mut more }) = self.list_notes(reader, id)? else { return Ok(None) };
+        let objects = Vec::from_iter(timeline.iter().filter_map(|entry| entry.object.clone()));
+        timeline.extend(self.read_message_entries(reader, id, None)?);
+
+        // Then add those on each of its objects, trimming as we go to bound the memory.
+        let mut seen = BTreeSet::new();
+        for object in &objects {
+            if !seen.insert(&object.id) {
+                continue;
+            }
+            let Ok(about) = ObjectUuid::parse_hyphenated(&object.id) else { continue };
+            // A case that is added to another is only named there.
+            if !is_case(&about) {
+                let notes = self.list_notes(reader, &about)?.unwrap_or_default().notes;
+                timeline.extend(notes.into_iter().map(|note| TimelineEntry { object: Some(object.clone()), ..note }));
+                timeline.extend(self.read_message_entries(reader, &about, Some(object))?);
+            }
+            more |= sort_and_trim_timeline(&mut timeline);
+        }
+        more |= sort_and_trim_timeline(&mut timeline);
+
+        Ok(Some(NoteList { notes: timeline, more }))
+    }
+
+    /// Reads the messages about a case, or about one `object` in it, as entries of its time line.
+    fn read_message_entries(
+        &self,
+        reader: &Reader<'_>,
+        about: &ObjectUuid,
+        object: Option<&LinkedObject>,
+    ) -> Result<Vec<TimelineEntry>, ServiceError> {
+        let messages = self.read_thread(reader, about)?;
+        Ok(messages.into_iter().filter_map(|message| message_to_timeline_entry(message, object)).collect())
+    }
+
+    /// The notes on an object; see [`list_object_notes`].
+    pub fn list_notes(&self, reader: &Reader<'_>, about: &ObjectUuid) -> Result<Option<NoteList>, ServiceError> {
+        list_object_notes(&self.hub, reader, about)
+    }
+
+    pub(super) fn build_case_entry(
+        &self,
+        VisibleObject { handle, grant }: &VisibleObject,
+        event: &Value,
+        updated: u64,
+    ) -> CaseEntry {
+        CaseEntry {
+            id: handle.object.uuid.hyphenated(),
+            title: get_text(event, "info").to_owned(),
+            from: find_visible_publisher_name(&self.hub, handle, grant),
+            own: self.is_published_here(handle),
+            tlp: grant.strictest_tlp(),
+            exercise: grant.shows_exercise(),
+            closed: get_text(event, "analysis") == COMPLETE,
+            updated,
+        }
+    }
+}
+
+/// Lists the visible cases with the times of their last updates, newest first.
+fn list_cases_by_last_update(reader: &Reader<'_>) -> Result<Vec<(u64, VisibleObject)>, ServiceError> {
+    let query = Query { uuids: case_id_range(), ..Query::default() };
+    let mut cases = Vec::new();
+    for case in reader.list(&query) {
+        let case = case?;
+        if is_case(&case.handle.object.uuid) && case.handle.media_type() == Some(MISP_MEDIA_TYPE) {
+            cases.push((find_last_update(reader, &case)?, case));
+        }
+    }
+    cases.sort_by_key(|(updated, _)| Reverse(*updated));
+    Ok(cases)
+}
+
+/// Returns the description in a case's event, or an empty text.
+fn find_description(event: &Value) -> &str {
+    let report =
+        iter_undeleted_elements(event, "EventReport").find(|report| get_text(report, "name") == DESCRIPTION_REPORT);
+    report.map_or("", |report| get_text(report, "content"))
+}
+
+fn find_last_update(reader: &Reader<'_>, case: &VisibleObject) -> Result<u64, ServiceError> {
+    let additions = list_annotations(reader, &case.handle.object.uuid)?;
+    Ok(additions.iter().map(|addition| addition.handle.stored.0).fold(case.handle.stored.0, u64::max))
+}
+
+/// Converts a message to an entry of a time line. Returns `None` for receipts, acknowledgements and unopened
+/// messages.
+fn message_to_timeline_entry(entry: MessageEntry, object: Option<&LinkedObject>) -> Option<TimelineEntry> {
+    let message = entry.message?;
+    let kind = match entry.kind {
+        MessageKind::Request => TimelineEntryKind::Request,
+        MessageKind::Answer => TimelineEntryKind::Answer,
+        MessageKind::FalsePositive => TimelineEntryKind::FalsePositive,
+        MessageKind::Receipt | MessageKind::Acknowledgement => return None,
+    };
+
+    Some(TimelineEntry {
+        id: entry.id,
+        kind,
+        from: entry.from,
+        own: entry.own,
+        replaceable: false,
+        tlp: entry.tlp,
+        exercise: message.exercise,
+        at: message.at.min(entry.stored),
+        changed: false,
+        text: message.text,
+        object: object.cloned(),
+    })
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! `cresset lookup`, `cresset object related`, `cresset reference` and `cresset reference exploited`.
 
 pub mod exploited;
-mod log;
 pub mod lookup;
 pub mod reference;
 pub mod related;

@@ -7,8 +7,10 @@ use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output, Table, files};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
-use crate::reference::control::{self, ImportQuery};
-use crate::reference::{AliasAction, AliasRequest, FILE_BYTES_MAX, ReferenceImportResponse, ReferenceStatus};
+use crate::reference;
+use crate::reference::{
+    AliasAction, AliasRequest, FILE_BYTES_MAX, ImportQuery, ReferenceImportResponse, ReferenceStatus,
+};
 
 /// The subcommands of `cresset reference`.
 #[derive(Debug, Subcommand)]
@@ -60,13 +62,13 @@ pub fn run_reference_command(client: &ControlClient, command: &ReferenceCommand,
         ReferenceCommand::Import { file, force } => {
             let file = files::read_file_or_stdin(file, FILE_BYTES_MAX)?;
             return output.print_success(
-                &client.upload(control::IMPORT, &ImportQuery { force: *force }, file)?,
+                &client.upload(reference::IMPORT, &ImportQuery { force: *force }, file)?,
                 format_import_result,
             );
         }
-        ReferenceCommand::List => client.call(control::STATUS, &())?,
-        ReferenceCommand::Remove { name } => client.call(control::REMOVE.at(name), &())?,
-        ReferenceCommand::Alias(command) => client.call(control::DECIDE_ALIAS, &build_alias_request(command))?,
+        ReferenceCommand::List => client.call(reference::STATUS, &())?,
+        ReferenceCommand::Remove { name } => client.call(reference::REMOVE.at(name), &())?,
+        ReferenceCommand::Alias(command) => client.call(reference::DECIDE_ALIAS, &build_alias_request(command))?,
     };
     output.print_success(&status, format_status)
 }

@@ -1,27 +1,35 @@
-//! Collects the evidence on a profile's subject: who reported it and when, what reports say about it, and its sightings.
+//! Collects the evidence on a profile's subject: who reported it and when, what reports say about it, its sightings,
+//! and what occurs in the same objects.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AuthorisedView, Query, Reader, SearchTerm, TimelineQuery, VisibleObject};
+use cresset_hub::access::{AuthorisedView, Query, Reader, SearchTerm, TermMatcher, TimelineQuery, VisibleObject};
 use cresset_hub::sightings::{REPEAT_WINDOW_S, SightingReporter, VisibleSighting};
 use cresset_interop::background::is_background;
+use cresset_interop::benign::Guard;
+use cresset_interop::feature::{citations, event_in_batch, stated_values};
+use cresset_interop::fields::texts;
 use cresset_interop::indicator::{Indicator, indicators};
+use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::observable::{Observable, SearchValue};
 use cresset_interop::passage::{PassageKind, passages};
 use cresset_interop::sightings::{Sighting, SightingKind};
-use cresset_interop::topic::Topic;
+use cresset_interop::topic::{Topic, TopicKind, topics};
 use cresset_interop::words::{NormalisedWords, Phrase};
 use cresset_protocol::ids::{HubId, ObjectUuid, SECONDS_PER_DAY};
 use cresset_protocol::object::cti::Unit;
-use cresset_protocol::object::schema::Schema;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
 use super::response::{DayTally, ProfileCoverage, ReporterTally, SightingTally};
 use super::subject::ProfileSubject;
+use crate::reference::{Entity, NAMED_KINDS, ReferenceCatalogue};
 use crate::resolve::shorten_comment;
-use crate::row::ObjectRow;
+use crate::row::{Mention, ObjectRow};
 
 #[derive(Default)]
 pub(super) struct ProfileEvidence {
@@ -223,4 +231,256 @@ pub(super) fn has_phrase_outside_copied_description(schema: &dyn Schema, unit: &
         NormalisedWords::of(&passage.text).contain(phrase)
             && (passage.place != PassageKind::Description || !is_background(unit))
     })
+}
+
+/// Further objects are ignored once this many units have been read, unless the subject is an actor, malware or campaign.
+const UNITS_MAX: usize = 5_000;
+/// An object with more values or topics than this is a bulk list, in which co-occurrence is meaningless.
+const PER_OBJECT_MAX: usize = 500;
+/// Maximum number of values returned, and of topics per kind.
+const VALUES_MAX: usize = 20;
+const TOPICS_MAX: usize = 2_000;
+
+pub(super) struct Cooccurrences<'c> {
+    catalogue: &'c ReferenceCatalogue,
+    /// The subject's topic, and the spellings that count as it.
+    topic: Option<Topic>,
+    sought: BTreeSet<Topic>,
+    values: CooccurrenceCounts<Observable>,
+    topics: CooccurrenceCounts<Topic>,
+    /// The fullest name of each technique, since some objects give only its id.
+    techniques: BTreeMap<Topic, String>,
+    units: usize,
+    pub(super) objects: usize,
+    /// For a topic, its spelling in the newest object: `APT28`, even if the user typed `apt28`.
+    pub(super) spelling: Option<String>,
+}
+
+/// The values and topics of one object.
+#[derive(Default)]
+struct ObjectContents {
+    values: BTreeSet<Observable>,
+    topics: BTreeSet<Topic>,
+    /// The topics that are the subject under whatever name, because their unit has one of its UUIDs.
+    subject_by_uuid: BTreeSet<Topic>,
+    /// The first plain tag that names the subject.
+    subject_tag: Option<String>,
+}
+
+impl ObjectContents {
+    /// Adds the values that `unit` states, other than the subject. Vulnerabilities are listed as topics instead.
+    fn add_values(&mut self, subject: &ProfileSubject, schema: &dyn Schema, unit: &Unit) {
+        for value in stated_values(schema, unit) {
+            if !matches!(value, Observable::Vulnerability(_)) && !subject.equals_value(&value) {
+                self.values.insert(value);
+            }
+        }
+    }
+}
+
+/// For each item: how many objects contain it, and the item count of the smallest such object. Smaller objects win ties.
+struct CooccurrenceCounts<T>(BTreeMap<T, (usize, usize)>);
+
+impl<T> Default for CooccurrenceCounts<T> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<T: Ord> CooccurrenceCounts<T> {
+    fn add(&mut self, items: BTreeSet<T>) {
+        let size = items.len();
+        if size > PER_OBJECT_MAX {
+            return;
+        }
+
+        for item in items {
+            let (objects, smallest) = self.0.entry(item).or_insert((0, size));
+            *objects += 1;
+            *smallest = size.min(*smallest);
+        }
+    }
+
+    fn iter_by_frequency(&self) -> impl Iterator<Item = (&T, usize)> {
+        let mut all = Vec::from_iter(&self.0);
+        all.sort_by_key(|(_, (objects, smallest))| (Reverse(*objects), *smallest));
+        all.into_iter().map(|(item, (objects, _))| (item, *objects))
+    }
+}
+
+impl<'c> Cooccurrences<'c> {
+    pub(super) fn new(catalogue: &'c ReferenceCatalogue, topic: Option<Topic>) -> Self {
+        let terms = topic.iter().flat_map(|topic| catalogue.build_explicit_topic_terms(topic));
+        let sought = terms.filter_map(|term| if let SearchTerm::Topic(topic) = term { Some(topic) } else { None });
+        Self {
+            catalogue,
+            sought: sought.collect(),
+            topic,
+            values: CooccurrenceCounts::default(),
+            topics: CooccurrenceCounts::default(),
+            techniques: BTreeMap::new(),
+            units: 0,
+            objects: 0,
+            spelling: None,
+        }
+    }
+
+    /// Counts the values and topics of an object. Returns the names by which the object calls the subject.
+    pub(super) fn add_object(
+        &mut self,
+        subject: &ProfileSubject,
+        matcher: &TermMatcher<'_>,
+        schema: &dyn Schema,
+        view: &VerifiedView,
+    ) -> Vec<String> {
+        // The profile of an actor, malware or campaign counts all of its reports.
+        let is_unlimited = self.topic.as_ref().is_some_and(|topic| NAMED_KINDS.contains(&topic.kind));
+        if self.units >= UNITS_MAX && !is_unlimited {
+            return Vec::new();
+        }
+        self.units += view.units().len();
+        self.objects += 1;
+
+        let contents = self.collect_contents_and_record_names(subject, matcher, schema, view);
+        let subject_names = self.tally_topics_and_extract_subject_names(&contents);
+        self.values.add(contents.values);
+        if subject_names.is_empty() { Vec::from_iter(contents.subject_tag) } else { subject_names }
+    }
+
+    /// Counts an object's topics other than the subject. Returns the names of those that stand for the subject.
+    fn tally_topics_and_extract_subject_names(&mut self, contents: &ObjectContents) -> Vec<String> {
+        let subject_spellings =
+            self.topic.as_ref().map(|topic| self.catalogue.list_spellings(topic)).unwrap_or_default();
+
+        let mut subject_names = Vec::new();
+        let mut other_topics = Vec::new();
+        for topic in &contents.topics {
+            let has_subject_uuid = contents.subject_by_uuid.contains(topic);
+            if has_subject_uuid || self.sought.contains(topic) {
+                subject_names.push(topic.name.clone());
+            }
+
+            // The subject does not occur together with itself, but its sub-techniques do.
+            let is_subject = has_subject_uuid || subject_spellings.contains(topic);
+            if !is_subject {
+                other_topics.push(self.catalogue.canonical_topic(topic));
+            } else if self.spelling.is_none() {
+                self.spelling = Some(topic.name.clone());
+            }
+        }
+
+        self.topics.add(BTreeSet::from_iter(other_topics));
+        subject_names
+    }
+
+    /// Collects the values and topics that an object states beside the subject.
+    ///
+    /// The subject is what the user has looked up. Values are observables such as addresses, and topics are names
+    /// such as actors or techniques. The object is read one part (unit) at a time.
+    fn collect_contents_and_record_names(
+        &mut self,
+        subject: &ProfileSubject,
+        matcher: &TermMatcher<'_>,
+        schema: &dyn Schema,
+        view: &VerifiedView,
+    ) -> ObjectContents {
+        // An object may be a batch of independent events, of which only those with the subject count.
+        let is_unrelated = build_unrelated_event_filter(matcher, schema, view);
+
+        // Find the subject's catalogue entry, if any, and the positions of the units that only cite a source.
+        let entity = self.topic.as_ref().and_then(|topic| self.catalogue.find_entity(topic));
+        let cited = citations(schema, view.units());
+
+        let mut contents = ObjectContents::default();
+        for (position, unit) in view.units().iter().enumerate() {
+            if is_unrelated(&unit) || schema.is_deleted(&unit) {
+                continue;
+            }
+
+            // A cited source is not a finding, so its values do not count.
+            if contents.values.len() <= PER_OBJECT_MAX && !cited.contains(&position) {
+                contents.add_values(subject, schema, &unit);
+            }
+
+            // Collect the topics, and remember the names that this object uses for them.
+            let unit_topics = topics(schema, &unit);
+            if let Some(entity) = entity {
+                self.record_subject_references_in_unit(&mut contents, entity, schema, &unit, &unit_topics);
+            }
+            self.record_technique_names(&unit_topics);
+            contents.topics.extend(unit_topics);
+        }
+        contents
+    }
+
+    /// Records whether a unit refers to the subject's `entity` by a UUID or by a plain tag.
+    fn record_subject_references_in_unit(
+        &self,
+        contents: &mut ObjectContents,
+        entity: &Entity,
+        schema: &dyn Schema,
+        unit: &Unit,
+        unit_topics: &[Topic],
+    ) {
+        let kind = entity.topic.kind;
+        if unit.uuid.is_some_and(|uuid| entity.has_uuid(&uuid)) {
+            contents.subject_by_uuid.extend(unit_topics.iter().filter(|topic| topic.kind == kind).cloned());
+        }
+
+        if contents.subject_tag.is_none() {
+            let is_subject = |tag: &str| Topic::new(kind, tag).is_some_and(|topic| self.sought.contains(&topic));
+            contents.subject_tag = texts(schema, unit, FieldRoles::LABEL).find(|tag| is_subject(tag)).map(String::from);
+        }
+    }
+
+    /// Keeps the longest name of each technique among `topics`.
+    fn record_technique_names(&mut self, topics: &[Topic]) {
+        for topic in topics.iter().filter(|topic| topic.kind == TopicKind::Technique) {
+            let name = self.techniques.entry(topic.clone()).or_default();
+            if topic.name.len() > name.len() {
+                name.clone_from(&topic.name);
+            }
+        }
+    }
+
+    pub(super) fn list_top_values(&self, guard: &Guard) -> Vec<Mention> {
+        let values = self.values.iter_by_frequency().filter(|(value, _)| guard.check(value).is_none()).take(VALUES_MAX);
+        values.map(|(value, objects)| Mention::new(value.kind(), value, objects)).collect()
+    }
+
+    pub(super) fn list_top_topics(&self) -> Vec<Mention> {
+        let ranked = Vec::from_iter(self.topics.iter_by_frequency());
+        let mut mentions = Vec::new();
+        for kind in TopicKind::ALL {
+            for &(topic, objects) in ranked.iter().filter(|(topic, _)| topic.kind == kind).take(TOPICS_MAX) {
+                let name = match self.techniques.get(topic) {
+                    Some(fullest) if self.catalogue.find_entity(topic).is_none() => fullest,
+                    _ => &topic.name,
+                };
+                mentions.push(Mention::new(kind.name(), name, objects));
+            }
+        }
+        mentions
+    }
+}
+
+/// Returns a test of whether a unit belongs to an event of an IntelMQ batch that does not match.
+fn build_unrelated_event_filter(
+    matcher: &TermMatcher<'_>,
+    schema: &dyn Schema,
+    view: &VerifiedView,
+) -> impl Fn(&Unit) -> bool {
+    let is_batch = view.share().media_type == INTELMQ_MEDIA_TYPE;
+    let mut matching_events = BTreeSet::new();
+    if is_batch {
+        for unit in view.units().iter().filter(|unit| !matcher.match_unit(schema, unit).is_empty()) {
+            matching_events.insert(event_in_batch(&unit).cloned());
+        }
+    }
+
+    // `None` is the batch itself, whose tags apply to all events.
+    let skips_other_events = is_batch && !matching_events.contains(&None);
+    move |unit| {
+        skips_other_events && event_in_batch(unit).is_some_and(|event| !matching_events.contains(&Some(event.clone())))
+    }
 }

@@ -4,7 +4,6 @@
 
 mod evidence;
 mod response;
-mod seen_with;
 mod subject;
 
 use std::collections::BTreeMap;
@@ -19,10 +18,9 @@ use cresset_provenance::StoreError;
 use cresset_ui::text::{capitalise_first_letter, defang};
 
 use self::evidence::{
-    ProfileEvidence, count_objects_per_day, describe_reports, find_mentions, has_phrase_outside_copied_description,
-    tally_reporters,
+    Cooccurrences, ProfileEvidence, count_objects_per_day, describe_reports, find_mentions,
+    has_phrase_outside_copied_description, tally_reporters,
 };
-use self::seen_with::Cooccurrences;
 use self::subject::ProfileSubject;
 use crate::error::{AnalysisError, QueryError};
 use crate::exploited::ExploitedListStore;

@@ -18,7 +18,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_provenance::StoreError;
 
-use super::response::MatchKind;
+use super::MatchKind;
 use crate::reference::{ReferenceCatalogue, format_topic};
 use crate::row::ObjectRow;
 

@@ -15,9 +15,8 @@ use cresset_interop::observable::SearchValue;
 use cresset_provenance::StoreError;
 
 use super::cursor::MatchMode;
-use super::page::ObjectSearchHit;
+use super::page::{ObjectSearchHit, Snippet};
 use super::request::SearchRequest;
-use super::snippet::Snippet;
 use super::text::{self, CONDITIONS_MAX, SearchTextCondition, TEXT_BYTES_MAX};
 use crate::error::{AnalysisError, QueryError};
 use crate::pasted::find_typed_values;

@@ -1,22 +1,29 @@
-//! `cresset object attachment get`.
+//! `cresset object attachment get` and `approve`.
 
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use clap::Args;
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::{ApiErrorBody, ErrorCode};
-use cresset_api::output::format_byte_size;
-use cresset_api::{CommandError, CommandResult, Output};
+use cresset_api::output::{format_byte_size, plans};
+use cresset_api::{CommandError, CommandResult, Output, files};
 use cresset_hub::duration;
 use cresset_hub::text::escape_untrusted;
+use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
 use cresset_protocol::object::marking::Tlp;
+use data_encoding::HEXLOWER;
 use indicatif::ProgressBar;
+use rustix::fs::{Advice, fadvise};
 use serde::Serialize;
 
-use super::partial_download::PartialDownload;
 use super::progress::{new_progress_bar, print_note, print_resume_note};
 use crate::control;
+use crate::control::{APPROVE, ApprovalQuery};
 use crate::https::{AttachmentSummary, ContentState};
 
 const PAUSE: Duration = Duration::from_millis(100);
@@ -233,4 +240,131 @@ fn download_remaining_bytes(
 /// Builds an error that maps to the same exit code as the hub's error `code`.
 fn refusal_error(code: ErrorCode, error: String, hint: &str) -> CommandError {
     ClientError::Refused(ApiErrorBody { code, error, hint: Some(hint.to_owned()) }).into()
+}
+
+#[derive(Debug, Args)]
+pub struct ApproveArguments {
+    /// Plan file from `cresset object attachment add --plan-out`.
+    plan: PathBuf,
+    /// The file that you reviewed.
+    file: PathBuf,
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+}
+
+pub(super) fn run_approve_command(
+    client: &ControlClient,
+    arguments: &ApproveArguments,
+    output: Output,
+) -> CommandResult {
+    let plan = files::read_file_or_stdin(&arguments.plan, PLAN_FILE_BYTES_MAX)?;
+    let hashed = File::open(&arguments.file).and_then(|mut file| hash_file(&mut file));
+    let (hash, _) = hashed.map_err(|source| CommandError::file_error(&arguments.file, source))?;
+    let sha256 = HEXLOWER.encode(hash.finish().as_ref());
+    let query = ApprovalQuery { sha256, reason: arguments.reason.clone().unwrap_or_default() };
+    output.print_success(&client.upload(APPROVE, &query, plan)?, |plan| plans::format_plan_response(plan, output))
+}
+
+const BUFFER_BYTES: usize = 1 << 20;
+/// Bytes between syncs. Syncing gigabytes at once would stall the log of a hub on the same disk for seconds.
+const SYNC_BYTES: u64 = 8 << 20;
+
+struct PartialDownload {
+    path: PathBuf,
+    bytes: u64,
+    file: File,
+    hash: Context,
+}
+
+impl PartialDownload {
+    /// Opens or creates the partial file with mode 0600, and hashes any content from an earlier run.
+    fn open(path: PathBuf) -> io::Result<Self> {
+        let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(&path)?;
+        file.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => io::Error::other("another command is writing it"),
+            TryLockError::Error(error) => error,
+        })?;
+        let (hash, bytes) = hash_file(&mut file)?;
+        Ok(Self { path, bytes, file, hash })
+    }
+
+    fn append(&mut self, piece: &[u8]) -> io::Result<()> {
+        self.file.write_all(piece)?;
+        self.hash.update(piece);
+
+        let before = self.bytes;
+        self.bytes += piece.len() as u64;
+        if before / SYNC_BYTES != self.bytes / SYNC_BYTES {
+            self.file.sync_data()?;
+            // Best effort: leave the page cache to the hub's database.
+            let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
+        }
+        Ok(())
+    }
+
+    /// Renames the file to `name` if its digest matches. Otherwise deletes it and returns `false`.
+    fn verify_and_rename_or_delete(self, sha256: &str, name: &Path, overwrites: bool) -> io::Result<bool> {
+        if HEXLOWER.encode(self.hash.finish().as_ref()) != sha256 {
+            return fs::remove_file(&self.path).map(|()| false);
+        }
+        self.file.sync_all()?;
+
+        // Unlike renaming, linking fails if the name was taken meanwhile. Some file systems have no links.
+        if !overwrites && fs::hard_link(&self.path, name).is_ok() {
+            return fs::remove_file(&self.path).map(|()| true);
+        }
+        if !overwrites && name.symlink_metadata().is_ok() {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        fs::rename(&self.path, name).map(|()| true)
+    }
+}
+
+/// Hashes a file, and returns the unfinished SHA-256 state and the number of bytes read.
+fn hash_file(file: &mut File) -> io::Result<(Context, u64)> {
+    let mut hash = Context::new(&SHA256);
+    let mut bytes = 0;
+    let mut buffer = vec![0; BUFFER_BYTES];
+    loop {
+        let count = file.read(&mut buffer)?;
+        if count == 0 {
+            return Ok((hash, bytes));
+        }
+        hash.update(buffer.get(..count).unwrap_or_default());
+        bytes += count as u64;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OF_ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+
+    #[test]
+    fn a_part_is_resumed_checked_and_overwrites_nothing_unasked() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("part");
+        let name = directory.path().join("name");
+        let with = |piece: &[u8]| {
+            let mut part = PartialDownload::open(path.clone()).unwrap();
+            part.append(piece).unwrap();
+            part
+        };
+        assert!(!with(b"abx").verify_and_rename_or_delete(OF_ABC, &name, false).unwrap());
+        assert!(!path.exists() && !name.exists());
+
+        let first = with(b"a");
+        assert!(PartialDownload::open(path.clone()).is_err(), "two commands write one file");
+        drop(first);
+        fs::write(&name, "precious").unwrap();
+        assert_eq!(
+            with(b"bc").verify_and_rename_or_delete(OF_ABC, &name, false).unwrap_err().kind(),
+            io::ErrorKind::AlreadyExists
+        );
+        assert_eq!(fs::read(&name).unwrap(), b"precious");
+        assert!(with(b"").verify_and_rename_or_delete(OF_ABC, &name, true).unwrap());
+        assert_eq!((fs::read(&name).unwrap(), path.exists()), (b"abc".to_vec(), false));
+    }
 }

@@ -1,9 +1,7 @@
 //! `cresset object attachment`.
 
 mod add;
-mod approve;
 mod get;
-mod partial_download;
 mod progress;
 
 use clap::Subcommand;
@@ -31,7 +29,7 @@ pub enum AttachmentCommand {
     /// Store a large file, and tell other hubs that they can fetch it. Repeat the command to resume it.
     Add(Box<add::AddArguments>),
     /// Approve an attachment's release plan. You must be a different Unix user than the one who adds it.
-    Approve(approve::ApproveArguments),
+    Approve(get::ApproveArguments),
     /// List attachments, and whether their content is at this hub.
     List(AttachmentQuery),
     /// Fetch the content from its origin if necessary, and save it. Repeat the command to resume it.
@@ -48,7 +46,7 @@ pub enum AttachmentCommand {
 pub fn run_attachment_command(client: &ControlClient, command: &AttachmentCommand, output: Output) -> CommandResult {
     match command {
         AttachmentCommand::Add(arguments) => add::run_add_command(client, arguments, output),
-        AttachmentCommand::Approve(arguments) => approve::run_approve_command(client, arguments, output),
+        AttachmentCommand::Approve(arguments) => get::run_approve_command(client, arguments, output),
         AttachmentCommand::List(query) => output.print_success(&client.call(control::LIST, query)?, format_list),
         AttachmentCommand::Get(arguments) => get::run_get_command(client, arguments, output),
         AttachmentCommand::Remove { id } => {

@@ -1,10 +1,8 @@
 //! Attachments over HTTP: the routes below `/attachments`, and resumable uploads by tus 1.0.0 with its extensions creation, expiration
 //! and termination.
 
-mod download;
 mod headers;
 mod routes;
-mod summary;
 #[cfg(test)]
 mod tests;
 
@@ -38,9 +36,7 @@ use self::routes::parse_uuid;
 use crate::service::AttachmentService;
 use crate::upload::{AppendError, FinishUploadOptions, NewUpload, UploadStatus, Uploader};
 
-pub use self::download::AttachmentDownload;
-pub use self::routes::AttachmentRoutes;
-pub use self::summary::{AttachmentSummary, ContentState};
+pub use self::routes::{AttachmentDownload, AttachmentRoutes, AttachmentSummary, ContentState};
 
 impl AttachmentRoutes {
     /// Creates the routes for the hub's attachment service.

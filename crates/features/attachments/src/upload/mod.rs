@@ -1,7 +1,6 @@
 //! Adding content: begin, append until all bytes are there, finish.
 
 mod publish;
-mod registry;
 mod request;
 mod session;
 
@@ -21,8 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio_util::sync::CancellationToken;
 
-use self::registry::{UploadRegistry, UploadSecret, UploadSlot};
-use self::request::{encode_manifest, manifest_from_request};
+use self::request::{UploadRegistry, UploadSecret, UploadSlot, encode_manifest, manifest_from_request};
 use self::session::{AppendBody, UploadBodyEnd, UploadSession};
 use crate::context::AttachmentContext;
 use crate::directory::FileStage;

@@ -16,8 +16,9 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_protocol::object::marking::{IdentifierRole, Pap, Tlp};
 use cresset_tasks::block_in_place;
 
-use super::registry::UploadSecret;
-use super::request::{FinishUploadOptions, UploadStatus, Uploader, encode_manifest, manifest_from_request};
+use super::request::{
+    FinishUploadOptions, UploadSecret, UploadStatus, Uploader, encode_manifest, manifest_from_request,
+};
 use super::{UploadGuard, UploadService, upload_not_found_error};
 use crate::directory::FileEntry;
 

@@ -252,7 +252,7 @@ fn find_uncertainty(
 pub(super) struct ProductComparison<'a> {
     pub(super) fit: NameFit,
     /// The order numbers of the listed product.
-    pub(super) numbers: &'a [String],
+    numbers: &'a [String],
     has_version: bool,
     /// Whether the listed product is limited to some versions.
     is_bounded: bool,

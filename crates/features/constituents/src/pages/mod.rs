@@ -17,8 +17,7 @@ use cresset_ui::{
 
 use crate::audience::{ConcernedAccount, ConcernedAccounts};
 use crate::csv::{render_concerned_accounts_csv, render_concerns_csv};
-use crate::feed::{ConcernList, ConcernSelection, ITEMS_MAX};
-use crate::item::{ObjectHead, ReasonVisibility};
+use crate::feed::{ConcernList, ConcernSelection, ITEMS_MAX, ObjectHead, ReasonVisibility};
 use crate::reason::{AssetMatchReason, AssetMatchStatus};
 use crate::service::ConcernService;
 

@@ -276,7 +276,7 @@ fn build_response(media_type: &'static str, body: Vec<u8>) -> Response {
 }
 
 const METADATA: &str = "provider-metadata.json";
-pub(super) const KEY: &str = "openpgp.asc";
+const KEY: &str = "openpgp.asc";
 
 const SECURITY_TXT_DAYS: u64 = 30;
 

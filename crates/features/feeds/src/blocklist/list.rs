@@ -1,4 +1,7 @@
-//! Merges the value tables of all visible objects into one sorted block list, assessing each value from all of its reports.
+//! Merges the value tables of all visible objects into one sorted block list, assessing each value from all of its
+//! reports.
+//!
+//! A request's parameters select and order the values. PAN-OS reads URL entries without a scheme.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeMap;
@@ -7,15 +10,102 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use cresset_hub::access::SourceGrouper;
-use cresset_hub::detection::{self, CheckedReport, ExclusionReason, IndicatorReport};
+use cresset_hub::detection::{self, CheckedReport, ExclusionReason, IndicatorReport, Use};
 use cresset_interop::benign::Guard;
 use cresset_interop::blocklist::{BlockListForm, BlockListSyntax};
+use cresset_interop::observable::Observable;
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 
-use super::filter::{self, BlockListFilter, ValueKey};
 use super::object::{BlockListObject, BlockValueRow, BlockValueTable, PREFETCH_ROWS, Prefix, to_sort_prefix};
+
+/// A value's text as the list writes it, and its kind. Rows with the same key are reports of the same value.
+pub(super) type ValueKey<'a> = (&'a str, &'static str);
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct BlockListFilter {
+    pub(super) syntax: BlockListSyntax,
+    /// The value types to include. Empty means all.
+    pub(super) kinds: Vec<String>,
+    pub(super) span_s: Option<u64>,
+    pub(super) tlp: Tlp,
+    pub(super) min_score: Option<u8>,
+    pub(super) keeps_scheme: bool,
+    /// Whether the highest scores come first.
+    pub(super) is_ranked: bool,
+}
+
+impl BlockListFilter {
+    /// The text list without parameters.
+    pub(super) const PLAIN: Self = Self {
+        syntax: BlockListSyntax::Text,
+        kinds: Vec::new(),
+        span_s: None,
+        tlp: Tlp::Red,
+        min_score: None,
+        keeps_scheme: true,
+        is_ranked: false,
+    };
+
+    /// Suricata's rules only alert.
+    fn usage(&self) -> Use {
+        if self.syntax == BlockListSyntax::Suricata { Use::Detect } else { Use::Block }
+    }
+
+    /// Whether a row is relevant. For Suricata, a row that yields no rule still counts towards its value's score.
+    pub(super) fn matches_kind_and_syntax(&self, form: BlockListForm) -> bool {
+        (self.kinds.is_empty() || self.kinds.iter().any(|wanted| wanted == form.kind()))
+            && (self.syntax == BlockListSyntax::Suricata || form.variant(self.syntax).is_some())
+    }
+
+    /// Whether a relevant row may become an entry.
+    pub(super) fn allows_tlp_and_syntax(&self, form: BlockListForm, tlp: Tlp) -> bool {
+        tlp <= self.tlp && form.variant(self.syntax).is_some()
+    }
+
+    /// The earliest storage time that the list covers.
+    pub(super) fn earliest_time(&self, now: u64) -> u64 {
+        self.span_s.map_or(0, |span| now.saturating_sub(span))
+    }
+
+    fn strips_scheme(&self, row: &BlockValueRow) -> bool {
+        !self.keeps_scheme && row.form.kind() == "url"
+    }
+
+    fn entry_text<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> &'a str {
+        if self.strips_scheme(row) { strip_scheme_and_credentials(table.text(row)) } else { table.text(row) }
+    }
+
+    pub(super) fn sort_and_merge_key<'a>(&self, table: &'a BlockValueTable, row: &BlockValueRow) -> ValueKey<'a> {
+        (self.entry_text(table, row), row.form.kind())
+    }
+
+    pub(super) fn write_entry(&self, table: &BlockValueTable, row: &BlockValueRow, lines: &mut String) {
+        self.syntax.write(row.form, self.entry_text(table, row), table.pattern(row), lines);
+    }
+}
+
+const WILDCARDS: [char; 2] = ['*', '^'];
+/// PAN-OS compares the tokens between these characters.
+const SEPARATORS: [char; 7] = ['.', '/', '?', '&', '=', ';', '+'];
+
+/// Removes the scheme and any user name and password from a canonical URL.
+pub(super) fn strip_scheme_and_credentials(url: &str) -> &str {
+    let Some((_, rest)) = url.split_once("://") else { return url };
+    let authority = rest.split(['/', '?']).next().unwrap_or(rest);
+    authority.rfind('@').and_then(|at| rest.get(at + 1..)).unwrap_or(rest)
+}
+
+/// Whether a firewall could read the entry as a pattern or a comment, or block a benign URL or host with it.
+fn is_unsafe_firewall_entry(entry: &str, guard: &Guard) -> bool {
+    // Without a slash, `a.example` can also match `a.example.org`.
+    let Some((host, path)) = entry.split_once('/') else { return true };
+    let starts_plainly = entry.starts_with(|first: char| first.is_ascii_alphanumeric() || matches!(first, '_' | '['));
+    let path = if path.trim_matches(SEPARATORS).is_empty() { "" } else { path };
+    let is_benign = |scheme: &str| guard.check(&Observable::read(&format!("{scheme}://{host}/{path}"))).is_some();
+    !starts_plainly || entry.contains(WILDCARDS) || is_benign("http") || is_benign("https")
+}
 
 /// Scores fall with time, so a ranked list is sorted again after this many seconds.
 const RANKED_AGE_MAX_S: u64 = 3_600;
@@ -405,7 +495,7 @@ impl Verdict {
         // Some firewalls want URLs without `https://`. Such an entry may match far more than the original URL.
         let is_unsafe = |first: &Candidate<'_, S>| {
             filter.strips_scheme(first.row)
-                && filter::is_unsafe_firewall_entry(filter.entry_text(&first.part.table, first.row), guard)
+                && is_unsafe_firewall_entry(filter.entry_text(&first.part.table, first.row), guard)
         };
         let strictest_label = candidates.iter().map(|candidate| candidate.row.tlp).max();
 

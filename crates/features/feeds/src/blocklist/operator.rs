@@ -1,7 +1,7 @@
-//! Monitors the growth of all sources, and applies operators' decisions.
+//! Monitors the growth of all sources, applies operators' decisions, and has outdated editions of feeds destroyed.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -13,16 +13,15 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::jobs::Next;
 use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_provenance::objects::ObjectRef;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::decisions::GrowthDecisions;
-use super::filter::BlockListFilter;
-use super::growth::{self, GROWTH_WINDOW_S};
-use super::list::{MergedBlockList, Outcome};
+use super::list::{BlockListFilter, MergedBlockList, Outcome};
+use super::loader;
+use super::loader::{GROWTH_WINDOW_S, GrowthDecisions};
 use super::object::{BlockListObject, ListingStatus};
-use super::pap::PapExclusionCheck;
-use super::service::{BlockListStatus, BlockLists, GrowthAction, SourceStatus, WaitingObject};
+use super::service::{BlockListStatus, BlockLists, GrowthAction, PapExclusionCheck, SourceStatus, WaitingObject};
 use super::view::BlockListView;
 
 /// Bounds of the pause between checks. Within them, checks use at most a fifth of the time.
@@ -226,7 +225,7 @@ impl BlockLists {
             status.source = membership.roster.hub(&hub).map_or_else(|| hub.to_string(), |entry| entry.domain.clone());
             if all_limits || status.waiting > 0 {
                 status.limit =
-                    growth::compute_daily_limit(parts.into_iter(), &view.decisions.resolve_source_decisions(&hub));
+                    loader::compute_daily_limit(parts.into_iter(), &view.decisions.resolve_source_decisions(&hub));
             }
             sources.push(status);
         }
@@ -245,6 +244,38 @@ impl BlockLists {
         }
 
         sources
+    }
+
+    /// Prunes each feed after a start, and whenever it has a new edition. Runs until it is dropped.
+    pub(crate) async fn prune_feeds(self: Arc<Self>) {
+        let commits = self.context.access.subscribe_to_commits();
+        let mut job = self.context.hub.create_job("feed pruning").watching(commits).gathering(PAUSE);
+        job.wait(Next::After(PAUSE)).await;
+
+        let mut done = HashSet::new();
+        job.repeat(Next::Notice, || self.prune_changed_feeds(&done).map(|current| done = current)).await;
+    }
+
+    /// Prunes the feeds whose current edition is not in `done`, and returns all current editions.
+    pub(crate) fn prune_changed_feeds(&self, done: &HashSet<ObjectRef>) -> Result<HashSet<ObjectRef>, ServiceError> {
+        let feeds = self.context.withdrawals.list_current_feed_editions()?;
+        for (edition, origin) in feeds.iter().filter(|(edition, _)| !done.contains(edition)) {
+            if let Err(error) = self.prune_feed(&edition.uuid, origin) {
+                tracing::warn!(feed = %edition.uuid.hyphenated(), %error, "old editions stay until the next one arrives");
+            }
+        }
+        Ok(feeds.into_iter().map(|(edition, _)| edition).collect())
+    }
+
+    fn prune_feed(&self, feed: &ObjectUuid, origin: &HubId) -> Result<(), ServiceError> {
+        let source = self.decisions.read()?.resolve_source_decisions(origin);
+        self.context.withdrawals.prune_editions(feed, |stored| {
+            let accepted =
+                stored.iter().rposition(|time| time.0 <= source.accepted_until && !source.is_rejected(feed, time.0));
+            // This one takes over once it is a day old.
+            let next = stored.iter().position(|time| time.0 > source.accepted_until);
+            accepted.into_iter().chain(next).collect()
+        })
     }
 }
 
@@ -326,3 +357,6 @@ fn summarise_source(parts: &[&BlockListObject]) -> SourceStatus {
     status.waiting_objects.truncate(NAMED_OBJECTS_MAX);
     status
 }
+
+/// The shortest time between two looks at the feeds.
+const PAUSE: Duration = Duration::from_secs(2);

@@ -15,8 +15,7 @@ use cresset_interop::blocklist::{BlockListForm, BlockListSyntax};
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::ObjectUuid;
 
-use super::filter::{BlockListFilter, ValueKey};
-use super::list::{Candidate, MergedBlockList, OutcomeCounts, Rank, Verdict};
+use super::list::{BlockListFilter, Candidate, MergedBlockList, OutcomeCounts, Rank, ValueKey, Verdict};
 use super::view::{BlockListView, Disputes};
 
 pub(super) struct ServedBlockList {

@@ -18,9 +18,8 @@ use cresset_hub::sightings::FalsePositives;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::decisions::GrowthDecisions;
-use super::filter::strip_scheme_and_credentials;
-use super::loader::{DisputedRows, ViewRefreshInputs};
+use super::list::strip_scheme_and_credentials;
+use super::loader::{DisputedRows, GrowthDecisions, ViewRefreshInputs};
 use super::object::{BlockListObject, BlockValueTable, ListingStatus};
 
 /// Objects whose extracts are read together.

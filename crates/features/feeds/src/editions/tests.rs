@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tower::ServiceExt;
 
-use super::connector::ListConnector;
+use super::ListConnector;
 use crate::{BlockLists, FeedsGateway, GrowthAction};
 
 struct Bench {

@@ -5,11 +5,9 @@
 //! versions, withdrawals, expiry and policy changes alike. Files are first deleted and then replaced in feed order, so a query
 //! during an update can miss a row, but the files never contain duplicates.
 
-mod plan;
 mod render;
 mod scan;
 mod state;
-mod threads;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,9 +26,8 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
-use self::plan::{EMPTY, LakePart, MANIFEST, Manifest, ManifestPart};
 use self::render::{ParquetRenderer, RenderScope};
-use self::scan::{FeedScanner, short_hash};
+use self::scan::{EMPTY, FeedScanner, LakePart, MANIFEST, Manifest, ManifestPart, short_hash};
 use self::state::LakeState;
 use crate::config::LakeContent;
 use crate::error::LakeError;
@@ -235,7 +232,7 @@ impl LakeUpdateRun<'_> {
         self.append_parts(state, head)?;
 
         // Combine small parts. Their leftover files are deleted before writing, so that no row exists twice.
-        state.parts = plan::merge_small_parts(std::mem::take(&mut state.parts), self.exporter.part_weight);
+        state.parts = scan::merge_small_parts(std::mem::take(&mut state.parts), self.exporter.part_weight);
         let result = state.delete_part_files_except(target, |_| true).and_then(|()| self.write_outdated_parts(state));
 
         if let Err(error) = &result

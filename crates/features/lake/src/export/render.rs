@@ -8,8 +8,8 @@ use cresset_hub::sightings::{SightingReporter, VisibleSighting};
 use cresset_provenance::StoreError;
 use tokio_util::sync::CancellationToken;
 
+use super::scan;
 use super::scan::{FeedScanner, LakeObject, LakeVersion};
-use super::threads;
 use crate::error::LakeError;
 use crate::tables::{LeafProvenance, ObjectRowBuilder, PartFiles, RowBatch, Table, VersionProvenance};
 
@@ -58,7 +58,7 @@ impl ParquetRenderer<'_> {
             Ok(sums)
         };
 
-        let sums = threads::run_in_parallel(members.len(), work).into_iter().collect::<Result<Vec<_>, _>>()?;
+        let sums = scan::run_in_parallel(members.len(), work).into_iter().collect::<Result<Vec<_>, _>>()?;
         let Fingerprints { objects, sightings } = sums.into_iter().fold(Fingerprints::default(), add_fingerprints);
         Ok(RenderedPart { files: files.finish()?, objects, sightings })
     }

@@ -6,8 +6,8 @@ use cresset_hub::access::AccessService;
 use cresset_provenance::catalog::Cursor;
 use serde::{Deserialize, Serialize};
 
-use super::plan::{EMPTY, FORMAT, LakePart, MANIFEST, Manifest, ManifestPart, file_path, parse_part_number};
 use super::render::{RenderScope, RenderedPart};
+use super::scan::{EMPTY, FORMAT, LakePart, MANIFEST, Manifest, ManifestPart, file_path, parse_part_number};
 use crate::error::LakeError;
 use crate::tables::{Table, encode_empty_file};
 use crate::target::LakeTarget;

@@ -23,8 +23,8 @@ use cresset_protocol::object::view::VerifiedView;
 use parquet::errors::Result;
 use serde_json::{Map, Value};
 
-use super::schema::Cell::{Flag, Integer, Text, Time};
-use super::schema::{Cell, RowBatch, Table};
+use super::Cell::{Flag, Integer, Text, Time};
+use super::{Cell, RowBatch, Table};
 
 /// Longer values, such as detection rules and reports, are truncated.
 const VALUE_BYTES_MAX: usize = 8 << 10;

@@ -17,7 +17,7 @@ use cresset_protocol::object::publish_share::{PublishShare, PublishedObject};
 use cresset_protocol::object::view::read;
 use cresset_protocol::suite::Suite;
 
-use crate::document::DocumentWriter;
+use crate::history::DocumentWriter;
 use crate::index::IndexEntry;
 
 const ATTRIBUTES: u32 = 200_000;

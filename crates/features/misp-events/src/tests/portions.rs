@@ -7,7 +7,7 @@ use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
 use super::*;
-use crate::document::DocumentWriter;
+use crate::history::DocumentWriter;
 use crate::index::IndexEntry;
 use crate::merge::tests::merge;
 use crate::merge::{MergeContext, UpdateSender, merge_packed};

@@ -11,10 +11,7 @@ mod events;
 mod find;
 mod index;
 mod params;
-mod paths;
 mod proposals;
-mod pull;
-mod push;
 mod samples;
 mod saving;
 mod schemas;
@@ -24,21 +21,21 @@ mod sightings;
 mod state;
 mod tags;
 mod upload;
-mod warninglists;
 
 use std::sync::Arc;
 
-use utoipa_axum::router::OpenApiRouter;
+use utoipa::PartialSchema;
+use utoipa::openapi::path::{ParameterBuilder, ParameterIn, PathItem};
+use utoipa::openapi::{OpenApi, Required};
+use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 use utoipa_axum::routes;
 
 use self::error::JsonResult;
-use self::paths::{add_named_parameter_paths, with_path_alias};
 use self::state::Api;
 
-pub(crate) use self::paths::MountedPaths;
+pub(crate) use self::proposals::import_proposals;
 pub(crate) use self::saving::{collect_recipient_countries, format_withholding_reasons};
-pub(crate) use proposals::import_proposals;
-pub(crate) use state::ApiState;
+pub(crate) use self::state::ApiState;
 
 /// Builds the router for all of MISP's REST API, so that PyMISP and MISP servers can use the hub unchanged. Clients
 /// put parameters into the path (`/events/view/7/deleted:1`), so `add_named_parameter_paths` gives a route a wildcard
@@ -59,16 +56,16 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(add_named_parameter_paths(routes!(events::list_events)))
         .routes(routes!(event_writes::list_or_add_events))
         .routes(add_named_parameter_paths(routes!(events::view)))
-        .routes(routes!(pull::serve_manifest))
-        .routes(routes!(pull::serve_event_file))
+        .routes(routes!(events::serve_manifest))
+        .routes(routes!(events::serve_event_file))
         .routes(add_named_parameter_paths(routes!(event_writes::add_event)))
         .routes(add_named_parameter_paths(routes!(event_writes::edit_event)))
         .routes(add_named_parameter_paths(routes!(event_writes::publish_or_submit_event)))
         .routes(routes!(event_writes::publish_event_alias))
         .routes(add_named_parameter_paths(routes!(event_writes::unpublish_event)))
         .routes(add_named_parameter_paths(routes!(event_writes::delete_event)))
-        .routes(routes!(push::select_events_to_push))
-        .routes(routes!(push::advertise_report_support))
+        .routes(routes!(session::select_events_to_push))
+        .routes(routes!(session::advertise_report_support))
         .routes(routes!(events::view_event_alias))
         .routes(routes!(event_writes::edit_event_alias))
         .routes(routes!(event_writes::delete_event_alias));
@@ -137,8 +134,8 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
         .routes(add_named_parameter_paths(routes!(search::download_suricata_rules)))
         .routes(add_named_parameter_paths(routes!(search::download_stix_bundle)))
         .routes(routes!(find::find_events_by_value))
-        .routes(routes!(warninglists::list_warning_lists))
-        .routes(routes!(warninglists::look_up_values));
+        .routes(routes!(tags::list_warning_lists))
+        .routes(routes!(tags::look_up_values));
 
     // Sightings: reports that a value was seen.
     router = router
@@ -174,6 +171,93 @@ pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
             add_named_parameter_paths(routes!(session::list_host_and_own_organisations)),
         ));
 
-    paths::describe_id_parameters(router.get_openapi_mut());
+    describe_id_parameters(router.get_openapi_mut());
     router
+}
+
+type Route = UtoipaMethodRouter<Arc<ApiState>>;
+
+/// Makes a route also accept path parameters in MISP's form `/name:value/name:value`.
+fn add_named_parameter_paths((schemas, mut paths, router): Route) -> Route {
+    let description = "Fields of the body or the query string as `name:value`, with `/` between them.";
+    let tail = describe_path_parameter("named", description).example(Some("limit:10".into())).build();
+
+    let with_tail = |(path, item): (&String, &PathItem)| {
+        let mut item = item.clone();
+        item.parameters.get_or_insert_default().push(tail.clone().into());
+        (format!("{path}/{{*named}}"), item)
+    };
+    let tailed: Vec<(String, PathItem)> = paths.paths.iter().map(with_tail).collect();
+    paths.paths.extend(tailed);
+    (schemas, paths, router)
+}
+
+fn with_path_alias(path: &str, (schemas, mut paths, router): Route) -> Route {
+    // The plain path sorts before its wildcard variant.
+    if let Some(item) = paths.paths.values().next().cloned() {
+        paths.paths.insert(path.to_owned(), item);
+    }
+    (schemas, paths, router)
+}
+
+/// Describes the parameter in a path as a UUID or number, unless its route has described it.
+fn describe_id_parameters(description: &mut OpenApi) {
+    for (path, item) in &mut description.paths.paths {
+        let Some(name) = path.split(['{', '}']).nth(1).filter(|name| !name.starts_with('*')) else { continue };
+        let id = describe_path_parameter(name, "UUID or number").build();
+
+        for operation in [&mut item.get, &mut item.post, &mut item.put, &mut item.delete].into_iter().flatten() {
+            operation.parameters.get_or_insert_with(|| vec![id.clone().into()]);
+        }
+    }
+}
+
+fn describe_path_parameter(name: &str, description: &str) -> ParameterBuilder {
+    ParameterBuilder::new()
+        .name(name)
+        .parameter_in(ParameterIn::Path)
+        .required(Required::True)
+        .description(Some(description))
+        .schema(Some(String::schema()))
+}
+
+/// The feed consists of files, whose extension is a part of their name.
+const FEED: &str = "/feed/";
+
+/// The path templates of MISP's API, such as `/events/view/{event}`.
+pub(crate) struct MountedPaths(Vec<String>);
+
+impl MountedPaths {
+    pub(crate) fn new(description: OpenApi) -> Self {
+        Self(description.paths.paths.into_keys().filter(|path| !path.starts_with(FEED)).collect())
+    }
+
+    /// Returns the mounted spelling of `path`, if that is another spelling of one of MISP's routes.
+    pub(crate) fn normalise(&self, path: &str) -> Option<String> {
+        let bare = path.strip_suffix('/').unwrap_or(path);
+        let bare = bare.strip_suffix(".json").unwrap_or(bare);
+        let is_mounted = || self.0.iter().any(|template| matches_template(bare, template));
+
+        // A few routes are mounted with the extension, as PyMISP calls them.
+        let with_extension = self.0.iter().find(|template| template.strip_suffix(".json") == Some(bare));
+        match with_extension {
+            None if bare == path => None,
+            _ if is_mounted() => Some(bare.to_owned()),
+            _ => with_extension.cloned(),
+        }
+    }
+}
+
+fn matches_template(path: &str, template: &str) -> bool {
+    let mut segments = path.split('/');
+    for expected in template.split('/') {
+        let Some(segment) = segments.next() else { return false };
+        if expected.starts_with("{*") {
+            return true;
+        }
+        if segment != expected && !expected.starts_with('{') {
+            return false;
+        }
+    }
+    segments.next().is_none()
 }

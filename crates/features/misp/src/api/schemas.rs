@@ -356,7 +356,7 @@ pub(super) struct GalaxyListItem {
 
 /// A galaxy's metadata.
 #[derive(ToSchema)]
-pub(super) struct Galaxy {
+struct Galaxy {
     /// Numeric id on this server.
     id: String,
     /// Globally unique identifier.
@@ -498,7 +498,7 @@ pub(super) struct SightingListItem {
 
 /// A report that an attribute was seen.
 #[derive(ToSchema)]
-pub(super) struct Sighting {
+struct Sighting {
     /// Numeric id on this server.
     id: String,
     /// Globally unique identifier.
@@ -600,7 +600,7 @@ struct WarningListItem {
 
 /// A warning list's metadata.
 #[derive(ToSchema)]
-pub(super) struct WarningList {
+struct WarningList {
     /// Numeric id on this server.
     id: String,
     /// Its name.

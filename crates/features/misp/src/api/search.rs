@@ -2,7 +2,6 @@
 //!
 //! The download URLs, which firewalls and sensors fetch, are searches with their parameters in a fixed order.
 
-mod detection;
 mod execution;
 mod output_options;
 mod paging;
@@ -10,7 +9,6 @@ mod results;
 #[cfg(test)]
 mod tests;
 mod url;
-mod zeek;
 
 use std::io::Write;
 
@@ -24,11 +22,10 @@ use cresset_interop::misp::served::Fields;
 use cresset_misp_events::{IndexFeature, RestSearchScope, SearchCriteria};
 use tokio::time::Instant;
 
-use self::detection::DetectionResultFilter;
 use self::execution::RestSearch;
 use self::output_options::{ReturnFormat, SearchOutputOptions};
 use self::paging::{PageOutcome, RequestDigest};
-use self::results::RestSearchPage;
+use self::results::{DetectionResultFilter, RestSearchPage};
 use self::url::{collect_parameters, positional_parameter_names};
 use super::error::{ApiError, Result};
 use super::events::response_write_error;
@@ -160,7 +157,7 @@ pub(crate) async fn download_block_list(api: Api, caller: Caller, params: MispPa
 pub(crate) async fn download_zeek_intelligence(api: Api, caller: Caller, params: MispParams) -> Result<Response> {
     let mut fields = parse_download_parameters(params, "type tags eventid from to last enforceWarninglist", "bro")?;
     fields.retain(|name, value| name != "type" || *value != "all");
-    if let Some(types) = fields.get("type").and_then(|name| zeek::find_group(name.as_str()?)) {
+    if let Some(types) = fields.get("type").and_then(|name| output_options::find_group(name.as_str()?)) {
         fields.insert("type".to_owned(), types.into());
     }
     stream_search_results(api, caller, fields, RestSearchScope::Attributes).await

@@ -7,9 +7,7 @@
 
 mod config;
 mod control;
-mod erasure;
 mod error;
-mod event_pull;
 mod event_push;
 mod missing;
 mod proposals;
@@ -19,7 +17,6 @@ mod remote_copy;
 mod report;
 mod retraction;
 mod server;
-mod sightings;
 mod source;
 mod sync_state;
 mod update;

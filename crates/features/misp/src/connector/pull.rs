@@ -3,25 +3,36 @@
 //! New entries of the server's index are recorded first, and then processed one by one. So a run can be interrupted at any point, and an
 //! unchanged index costs one request.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::sync::Arc;
 
-use cresset_hub::catalog::ownership::Owner;
-use cresset_interop::misp::served::{is_misp_uuid, portable_uuid};
+use cresset_gateway::outbound::OutboundError;
+use cresset_hub::catalog::ownership::{Owner, derive_source_organisation_id};
+use cresset_hub::error::{ErrorKind, ServiceError};
+use cresset_hub::publish::response::PublishResponse;
+use cresset_hub::publish::{KnownVersion, PublishError};
+use cresset_hub::withdrawal::Class;
+use cresset_interop::convert::is_converted_copy;
+use cresset_interop::misp::served::{Organisation, is_misp_uuid, portable_uuid};
+use cresset_misp_events::{Contribution, Creator, CustomCluster, Revision, forget_deleted};
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::domain;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use data_encoding::HEXLOWER;
 
 use super::error::{FailureCounter, StageErrors};
-use super::event_pull::{
-    OutcomeWithReason, derive_owner_organisation, download_and_publish_event, migrate_owner_and_precheck_pull,
-};
-use super::server::RemoteIndexEntry;
+use super::server::{MispServerClient, RemoteIndexEntry};
 use super::source::PullSource;
 use super::sync_state::PullCursor;
 use super::{
     ConnectorError, MispConnector, MispSourceKind, Result, SyncEntry, SyncOutcome, SyncState, error_message, missing,
-    proposals, sightings,
+    proposals,
 };
+use crate::api::{collect_recipient_countries, format_withholding_reasons};
+use crate::contributions::ownership_claim;
+use crate::ids::host_organisation;
 
 /// Outcomes of events that were not shared.
 const UNSHARED: [SyncOutcome; 5] =
@@ -41,7 +52,7 @@ pub(super) async fn pull_from_source(connector: &MispConnector, state: &mut Sync
     let mut stages = StageErrors::default();
     stages.defer_error_unless_throttled(fetch_and_publish_waiting_events(connector, &source, state).await)?;
     stages.defer_error_unless_throttled(missing::check_and_withdraw_unlisted(connector, &source, state).await)?;
-    stages.defer_error_unless_throttled(sightings::pull(connector, &source, state).await)?;
+    stages.defer_error_unless_throttled(proposals::pull(connector, &source, state).await)?;
     stages.defer_error_unless_throttled(proposals::pull_and_share_proposals(connector, &source, state).await)?;
     stages.finish()
 }
@@ -138,7 +149,7 @@ async fn queue_new_and_changed_events(
 
     if connector.config.kind == MispSourceKind::Server {
         missing::record_unlisted_events(state, &index.events)?;
-        sightings::record_last_sighting_times(state, &index.events)?;
+        proposals::record_last_sighting_times(state, &index.events)?;
     }
 
     // Drop the entity tag if some events did not fit into the state, so that the next run lists them again.
@@ -226,4 +237,309 @@ fn compute_rules_digest(connector: &MispConnector) -> String {
     pieces.extend(rules.iter().map(Vec::as_slice));
     pieces.extend(connector.config.organisations.iter().map(|organisation| organisation.0.as_slice()));
     HEXLOWER.encode(&domain::NATIVE.digest(&pieces))
+}
+
+pub(super) type OutcomeWithReason = (SyncOutcome, String);
+
+/// Downloads one queued event from a MISP server or feed, checks it, and shares it with the other hubs. `waiting`
+/// is its entry in the queue. `Ok` has the outcome and its reason, even if the event turns out to be unusable.
+/// `Err` is a fault at the server or this hub, after which the event is retried in the next run.
+async fn download_and_publish_event(
+    connector: &MispConnector,
+    source: &PullSource,
+    state: &mut SyncState,
+    event: &ObjectUuid,
+    waiting: &SyncEntry,
+) -> Result<OutcomeWithReason> {
+    // No download is needed if we have this version already, or somebody else owns the event.
+    if let Some(resolution) = migrate_owner_and_precheck_pull(connector, event, waiting)? {
+        return Ok(resolution);
+    }
+
+    let document = match download_event(connector, source, event).await? {
+        ControlFlow::Continue(document) => document,
+        ControlFlow::Break(outcome) => return Ok(outcome),
+    };
+
+    // Parsing shares a limit with clients' uploads. Take the permit only after the download, so that a slow server
+    // cannot keep clients from writing.
+    let _upload = connector.api.uploads.acquire().await.map_err(|_| ConnectorError::Stopped)?;
+    let contribution = match parse_event(connector, *event, document).await? {
+        Ok(contribution) => contribution,
+        Err(error) if error.is_transient() => return Err(ConnectorError::Paused(error.to_string())),
+        Err(error) => return Ok((SyncOutcome::Unreadable, ServiceError::from(error).message)),
+    };
+
+    // The download must be the event that the index promised.
+    if contribution.uuid != *event {
+        return Ok((SyncOutcome::Unreadable, "the server returned a different event".to_owned()));
+    }
+    if !contribution.is_published && connector.config.kind == MispSourceKind::Server {
+        return Ok((SyncOutcome::Gone, "it is not published any more".to_owned()));
+    }
+
+    // Record this source as the event's owner, and publish it.
+    claim_and_publish(connector, state, event, contribution, waiting).await
+}
+
+/// Locks a downloaded event, records the server as its owner, and publishes it.
+async fn claim_and_publish(
+    connector: &MispConnector,
+    state: &mut SyncState,
+    event: &ObjectUuid,
+    contribution: Contribution,
+    waiting: &SyncEntry,
+) -> Result<OutcomeWithReason> {
+    let _lock = connector.events.contributions.try_lock(*event).ok_or(ConnectorError::Changing)?;
+    // An account may have submitted it during the download.
+    if let Some(resolution) = migrate_owner_and_precheck_pull(connector, event, waiting)? {
+        return Ok(resolution);
+    }
+
+    // A mistake in the connector's section is not the fault of the event.
+    connector
+        .publisher
+        .resolve_parameters(&connector.config.terms)
+        .map_err(|error| ConnectorError::Paused(error.message))?;
+
+    // Record ownership before publishing. Otherwise, after a crash, the next version would seem to change another owner's event.
+    state.record_outcomes(vec![(*event, SyncEntry { is_theirs: true, ..waiting.clone() })])?;
+    let claim = ownership_claim(*event, derive_owner_organisation(connector), Some(contribution.version));
+    connector.publisher.claim_object(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
+
+    let document = raise_version_if_withdrawn(connector, contribution, waiting)?;
+
+    // Publish without an operator's Unix user id, because a MISP server cannot give approvals.
+    let published = connector.publisher.publish(None, document, connector.config.terms.clone()).await;
+    let (outcome, mut detail) = match &published {
+        Ok(report) => outcome_from_report(report),
+        Err(error) if error.kind == ErrorKind::Invalid => (SyncOutcome::Refused, error.problem().message),
+        Err(error) => return Err(ConnectorError::Paused(error.message.clone())),
+    };
+
+    // Other hubs may still have an earlier version, which the operator needs to know.
+    if outcome == SyncOutcome::Refused && waiting.is_theirs {
+        let object = published.as_ref().ok().and_then(|report| report.objects.first());
+        let earlier = object.map(|object| object.earlier.as_slice()).unwrap_or_default();
+        detail = missing::describe_earlier_versions(connector, event, earlier, &detail);
+    }
+    Ok((outcome, detail))
+}
+
+/// Downloads an event from a MISP server or feed, with its custom clusters (descriptions of threat actors and the
+/// like). Returns `Continue` with the JSON, or `Break` with the reason why there is nothing to publish. An `Err`,
+/// such as a network failure, leaves the event to be retried.
+async fn download_event(
+    connector: &MispConnector,
+    source: &PullSource,
+    event: &ObjectUuid,
+) -> Result<ControlFlow<OutcomeWithReason, Vec<u8>>> {
+    let skip = |outcome, reason: &str| Ok(ControlFlow::Break((outcome, reason.to_owned())));
+
+    let document = match source.fetch_event(event).await {
+        Ok(Some(document)) => document,
+        Ok(None) => return skip(SyncOutcome::Gone, "the event is listed, but this API key cannot fetch it"),
+        Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
+            return skip(SyncOutcome::TooLarge, &error.to_string());
+        }
+        Err(error) => return Err(error),
+    };
+
+    // The event is a hub's own MISP rendering of, say, a STIX bundle. Publishing it would duplicate the original.
+    if is_converted_copy(event, &document) {
+        return skip(SyncOutcome::NotOurs, "a hub converted this event from an object of another format");
+    }
+
+    // A server's event only names its custom clusters in tags, so fetch them separately.
+    let document = match source {
+        PullSource::Server(server) => {
+            fetch_and_embed_clusters(server, document, &host_organisation(&connector.hub)).await?
+        }
+        PullSource::Feed(_) => document,
+    };
+    Ok(ControlFlow::Continue(document))
+}
+
+/// Normalises and parses an event on a blocking thread. The outer error means that the thread has failed.
+async fn parse_event(
+    connector: &MispConnector,
+    event: ObjectUuid,
+    document: Vec<u8>,
+) -> Result<Result<Contribution, PublishError>> {
+    let default_creator = host_organisation(&connector.hub);
+    let now = connector.hub.now();
+    let publisher = connector.publisher.clone();
+
+    let parse = move || {
+        let document = publisher.normalise(document)?;
+        // Deleted elements lose their content: other hubs learn that they are gone, not what they were.
+        let document = forget_deleted(document).map_err(PublishError::Parse)?;
+        Contribution::read(document, Creator::IfUnnamed(&default_creator), event, now).map_err(PublishError::Parse)
+    };
+    cresset_tasks::spawn_blocking(parse).await.map_err(|_| ConnectorError::Stopped)
+}
+
+/// Returns an event's document. If it returns after a withdrawal, it gets a later version than the one MISP reuses.
+fn raise_version_if_withdrawn(connector: &MispConnector, event: Contribution, waiting: &SyncEntry) -> Result<Vec<u8>> {
+    match compute_min_republish_version(connector, &event.uuid, waiting)? {
+        Some(version) if version > event.version => {
+            let mut revision = Revision::default();
+            revision.set_version(version);
+            revision.apply(&event.document).map_err(|_| ConnectorError::Unreadable("events/view"))
+        }
+        _ => Ok(event.document),
+    }
+}
+
+/// Returns the outcome of pulling a MISP event if it is clear without a download: somebody else owns the event, or
+/// the hub has this version already. Only an event's owner, who first published it, may update it. Returns `None`
+/// if the event must be fetched. `waiting` is its queue entry, with the version that the server lists.
+fn migrate_owner_and_precheck_pull(
+    connector: &MispConnector,
+    event: &ObjectUuid,
+    waiting: &SyncEntry,
+) -> Result<Option<OutcomeWithReason>> {
+    // The claim pairs the event with the organisation that stands for this server.
+    let claim =
+        ownership_claim(connector.events.resolve_stored_uuid(event)?, derive_owner_organisation(connector), None);
+    if waiting.is_theirs {
+        // We have published it for this server before. Releases up to 0.2.0 noted that only in the connector's
+        // state, so record the ownership at the hub too.
+        connector.publisher.assign_to_organisation(&claim.object, &claim.organisation)?;
+    }
+
+    // An event that another hub has published belongs to that hub.
+    let versions = connector.publisher.list_known_versions(&claim.object)?;
+    if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {
+        return Ok(Some((SyncOutcome::NotOurs, describe_owning_hub(connector, &foreign.origin()))));
+    }
+
+    // The server has republished an event that this connector withdrew, so it must be fetched.
+    if compute_min_republish_version(connector, event, waiting)?.is_some() {
+        return Ok(None);
+    }
+
+    if let Some(newest) = versions.last()
+        && can_skip_listed_version(connector, newest, waiting)?
+    {
+        return Ok(Some((SyncOutcome::Unchanged, String::new())));
+    }
+
+    // Within this hub, too, one source must not overwrite another's event.
+    if connector.events.contributions.is_owned_by_others(&claim.object, &claim.organisation)? {
+        return Ok(Some((SyncOutcome::NotOurs, "somebody else published it through this hub and owns it".to_owned())));
+    }
+    Ok(None)
+}
+
+/// Tells the operator which other hub shares an event.
+fn describe_owning_hub(connector: &MispConnector, hub: &HubId) -> String {
+    let snapshot = connector.hub.membership();
+    let owner = snapshot.roster.hub(hub).map(|hub| hub.country.to_string()).unwrap_or_default();
+    format!("the hub of {owner} shares this event")
+}
+
+/// Whether this hub's `newest` version makes it needless to fetch the one that is `waiting`.
+fn can_skip_listed_version(connector: &MispConnector, newest: &KnownVersion, waiting: &SyncEntry) -> Result<bool> {
+    if newest.version().0 != waiting.version {
+        return Ok(newest.version().0 > waiting.version);
+    }
+
+    // If policy kept this version from all other hubs, try again: the policy may have changed since.
+    let should_retry = waiting.is_theirs && connector.publisher.was_kept_local(newest)?;
+    Ok(!should_retry)
+}
+
+/// The owner of the events that a connector publishes.
+fn derive_owner_organisation(connector: &MispConnector) -> ObjectUuid {
+    derive_source_organisation_id(&format!("misp/{}", connector.config.id))
+}
+
+/// The lowest version for republishing an event that the connector withdrew. MISP reuses the old timestamp, and the next number
+/// belongs to the tombstone. `None` if the event was not withdrawn, or an operator has since chosen a stricter withdrawal class.
+fn compute_min_republish_version(
+    connector: &MispConnector,
+    event: &ObjectUuid,
+    waiting: &SyncEntry,
+) -> Result<Option<ObjectVersion>> {
+    if !waiting.may_return || connector.events.withdrawals.latest_withdrawal_class(event)? != Some(Class::Error) {
+        return Ok(None);
+    }
+    let newest = connector.publisher.list_known_versions(event)?.pop();
+    Ok(newest.map(|newest| ObjectVersion(newest.version().0.saturating_add(2))))
+}
+
+/// Converts a publish result to an outcome, with the recipients or the reason for having none.
+fn outcome_from_report(report: &PublishResponse) -> OutcomeWithReason {
+    let Some(object) = report.objects.first() else { return (SyncOutcome::Refused, "it is empty".to_owned()) };
+    if let Some(reason) = &object.refused {
+        return (SyncOutcome::Refused, reason.lines().next().unwrap_or_default().to_owned());
+    }
+    let recipients = collect_recipient_countries(object);
+    if recipients.is_empty() {
+        return (SyncOutcome::Refused, format_withholding_reasons(object));
+    }
+    let outcome = if report.is_unsent() { SyncOutcome::OnHold } else { SyncOutcome::Published };
+    (outcome, format!("to {}", recipients.into_iter().collect::<Vec<_>>().join(", ")))
+}
+
+/// Maximum clusters fetched per event, tagged ones first. The rest remain plain tags.
+const CLUSTERS_MAX: usize = 200;
+
+/// Custom clusters by UUID; `None` for a cluster that is built into MISP or hidden from the hub's sync user.
+type FetchedClusters = BTreeMap<ObjectUuid, Option<Arc<CustomCluster>>>;
+
+/// Downloads the custom clusters (descriptions of threat actors, tools and the like) that a MISP event's tags refer
+/// to, and returns its `document` with them embedded. Without this, other hubs would get only the tags. `creator`
+/// applies to clusters that name none.
+async fn fetch_and_embed_clusters(
+    server: &MispServerClient,
+    mut document: Vec<u8>,
+    creator: &Organisation,
+) -> Result<Vec<u8>> {
+    let mut fetched = FetchedClusters::new();
+
+    // A fetched cluster may relate to further ones, so repeat until none is missing.
+    loop {
+        // Try to embed what we have. Parsing is slow, so the data moves to a blocking thread and back.
+        let missing;
+        (document, missing, fetched) = cresset_tasks::spawn_blocking(move || {
+            let (document, missing) = embed_clusters_or_list_missing(document, &fetched);
+            (document, missing, fetched)
+        })
+        .await
+        .map_err(|_| ConnectorError::Stopped)?;
+        if missing.is_empty() {
+            return Ok(document);
+        }
+
+        // A withheld, invalid or different cluster is recorded as `None`, so that it is not asked for again.
+        for uuid in missing {
+            let cluster = server.fetch_cluster(&uuid).await?;
+            let cluster = cluster.and_then(|cluster| CustomCluster::pushed(&cluster, creator, false).ok());
+            fetched.insert(uuid, cluster.filter(|cluster| cluster.uuid == uuid).map(Arc::new));
+        }
+    }
+}
+
+/// Embeds the fetched clusters, or returns the document unchanged with the UUIDs still to fetch. An invalid document is also
+/// returned unchanged, for the parser to reject.
+fn embed_clusters_or_list_missing(document: Vec<u8>, fetched: &FetchedClusters) -> (Vec<u8>, Vec<ObjectUuid>) {
+    let missing = RefCell::new(BTreeSet::new());
+    let mut revision = Revision::default();
+    let find = |name: &str| {
+        let in_tag = name.rsplit('"').nth(1);
+        let uuid = ObjectUuid::parse_hyphenated(in_tag.unwrap_or(name)).ok()?;
+        if !fetched.contains_key(&uuid) {
+            missing.borrow_mut().insert(uuid);
+        }
+        fetched.get(&uuid)?.clone().filter(|cluster| in_tag.is_none() || cluster.tag == name)
+    };
+
+    let is_valid = revision.attach_clusters(&document, None, &find).is_ok();
+    let missing: Vec<_> = missing.into_inner().into_iter().take(CLUSTERS_MAX.saturating_sub(fetched.len())).collect();
+    match is_valid && missing.is_empty() && !revision.is_empty() {
+        true => (revision.apply(&document).unwrap_or(document), missing),
+        false => (document, missing),
+    }
 }

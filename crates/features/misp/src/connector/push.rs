@@ -17,7 +17,7 @@ use super::server::{MispServerCapabilities, MispServerClient};
 use super::sync_state::{PushBacklog, SyncProgress};
 use super::{
     ConnectorError, MispConnector, MispSourceKind, Result, SyncDirection, SyncEntry, SyncOutcome, SyncState, proposals,
-    retraction, sightings,
+    retraction,
 };
 use crate::reader::{EventContext, EventFingerprint};
 
@@ -105,7 +105,7 @@ async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: Pu
     )?;
     stages.defer_error_unless_throttled(offer_and_push_events(connector, &server, state, &offers).await)?;
     if is_full_push && capabilities.can_push_sightings {
-        stages.defer_error_unless_throttled(sightings::push(connector, &server, state, &visible).await)?;
+        stages.defer_error_unless_throttled(proposals::push(connector, &server, state, &visible).await)?;
     }
     if is_full_push {
         stages.defer_error_unless_throttled(
@@ -118,7 +118,7 @@ async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: Pu
 fn has_sightings_or_context_to_push(state: &SyncState, visible: &BTreeMap<ObjectUuid, EventFingerprint>) -> bool {
     let lacks_context =
         |(event, fingerprint)| state.get(event).is_some_and(|entry| needs_context_push(entry, fingerprint));
-    sightings::find_events_with_new_sightings(state, visible).next().is_some() || visible.iter().any(lacks_context)
+    proposals::find_events_with_new_sightings(state, visible).next().is_some() || visible.iter().any(lacks_context)
 }
 
 /// Offers events to the server in batches, and pushes those that it asks for.

@@ -15,7 +15,7 @@ use cresset_protocol::{codec, domain};
 use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 
-use super::caches::RequestArrivals;
+use super::events::RequestArrivals;
 use super::{EventReader, EventView};
 use crate::arrivals::{Arrival, ArrivalStore, Arrivals, AttributeTimes, Timeline};
 use crate::ids::host_organisation;

@@ -20,7 +20,7 @@ use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 
 use super::EventReader;
-use super::caches::CachedEtag;
+use super::events::CachedEtag;
 use super::view::log_rebuild_error;
 use crate::ids::{host_organisation, member_organisation};
 

@@ -5,16 +5,12 @@
 
 mod annotations;
 mod arrivals;
-mod caches;
 mod drafts;
 mod events;
-mod fetches;
 mod history;
 mod index;
 mod listing;
-mod outlines;
 mod published;
-mod sightings;
 mod sync;
 mod timestamps;
 mod view;
@@ -22,10 +18,10 @@ mod view;
 pub(crate) use self::arrivals::{Ending, TimeUse};
 pub(crate) use self::index::{IndexExtract, ListWithEtag};
 pub(crate) use self::published::RelatedEvents;
+pub(crate) use annotations::SightingReporterScope;
 pub(crate) use drafts::{OVERTAKEN, VisibleDrafts};
 pub use events::{EventReader, MispEventService};
 pub(crate) use listing::{ListedEvent, ListingScope};
-pub(crate) use sightings::SightingReporterScope;
 pub(crate) use sync::{EventContext, EventFingerprint, KnownElements};
 pub(crate) use timestamps::LastFetches;
 pub(crate) use view::EventView;

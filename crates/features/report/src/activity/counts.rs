@@ -235,7 +235,7 @@ impl Postings {
     /// Builds an inverted index: a sorted list of postings, each of which says that one object mentions one term.
     /// `objects` come in arrival order and have `term_count` terms in all. `hub_of` maps an object's index to its
     /// hub.
-    pub(super) fn build<'f, H: PartialEq>(
+    fn build<'f, H: PartialEq>(
         objects: impl Iterator<Item = &'f Arc<ObjectStats>> + Clone,
         term_count: usize,
         hub_of: impl Fn(u32) -> H,
@@ -370,7 +370,7 @@ impl Participation {
     /// Computes how much each hub, and each organisation that contributes through it, has shared week by week.
     /// `objects` must be sorted by arrival. If `sampling` is above 0, only a sample of the values was kept, and
     /// their counts are estimates.
-    pub(super) fn compute(objects: &[Arc<ObjectStats>], sampling: u32, today: u64) -> Self {
+    fn compute(objects: &[Arc<ObjectStats>], sampling: u32, today: u64) -> Self {
         let mut known_values = HashSet::new();
         let mut hubs = BTreeMap::<_, MetricsAccumulator<'_>>::new();
         let mut contributors = BTreeMap::<_, MetricsAccumulator<'_>>::new();

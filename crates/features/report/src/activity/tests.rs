@@ -7,7 +7,7 @@ use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use serde_json::{Value, json};
 
 use super::counts::ParticipationMetrics;
-use super::viewers::Tally;
+use super::tally::Tally;
 use super::*;
 
 const WAIT: Duration = Duration::from_secs(600);

@@ -150,9 +150,9 @@ async fn more_objects_than_one_page_are_swept() {
     let (hub, server, mut driven) = start().await;
     driven.settle().await.unwrap();
     // Entries of objects that the store lacks, as after a repair.
-    let entry = crate::ledger::ObjectDeliveryState { slots: 1, ..Default::default() };
+    let entry = crate::selector::ObjectDeliveryState { slots: 1, ..Default::default() };
     let entries = (0..1_100_u128).map(|number| (ObjectUuid((u128::MAX - number).to_be_bytes()), Some(entry.clone())));
-    let ledger = crate::ledger::StreamLedger::new(&hub.context.storage, "soc");
+    let ledger = crate::selector::StreamLedger::new(&hub.context.storage, "soc");
     ledger.save_progress_and_entries(&ledger.load_progress().unwrap(), entries).unwrap();
     SteppedStream::new(&hub, &server.config()).settle().await.unwrap();
     assert_eq!(server.engine.lock().documents.len(), 1_100);

@@ -44,7 +44,7 @@ pub(crate) struct StixReadSession<'a> {
     pub(super) reader: &'a Reader<'a>,
     seniority: OwnershipResolver<'a>,
     /// Cached owners by STIX id.
-    pub(super) owners: HashMap<String, Option<Owner>>,
+    owners: HashMap<String, Option<Owner>>,
     known: HashMap<ObjectUuid, Option<Rc<VisibleDocument>>>,
     open: HashMap<(ObjectUuid, ObjectVersion), Arc<StixDocumentView>>,
     open_bytes: usize,

@@ -276,7 +276,7 @@ enum Operand {
 pub(crate) struct PropertyFilters {
     conditions: BTreeMap<(MatchProperty, Comparison), BTreeSet<Operand>>,
     /// How many values the query has.
-    pub(super) values: usize,
+    values: usize,
 }
 
 impl PropertyFilters {
@@ -297,7 +297,7 @@ impl PropertyFilters {
         Ok(())
     }
 
-    pub(super) fn matches(&self, object: &ServedStixObject) -> bool {
+    fn matches(&self, object: &ServedStixObject) -> bool {
         let mut json = None;
         self.conditions.iter().all(|((property, comparison), wanted)| {
             let meets = |found: &Operand| match comparison {

@@ -7,7 +7,6 @@ mod document;
 mod ending;
 mod filter;
 mod page;
-mod poll;
 mod timeline;
 mod upgrade;
 

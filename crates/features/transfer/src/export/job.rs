@@ -24,12 +24,11 @@ use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::collector::{CollectedFile, ExportCollector};
-use super::config::ExportConfig;
+use super::collector::{CollectedFile, ExportCollector, TransferNotices};
+use super::ledger;
 use super::ledger::{ExportLedger, ExportState, SentRosters};
-use super::notices::TransferNotices;
-use super::recovery;
 use super::writer::{ExportDirectory, OutgoingFile};
+use crate::config::ExportConfig;
 use crate::import::load_partner_members;
 
 /// The section of the configuration, and the `kind` in status and metrics.
@@ -249,7 +248,7 @@ impl ExportJob {
 
         // A restore may have rolled the ledger back, and a file number must never be used twice. So after each start,
         // first bring the ledger up to date from the log, one page for each step.
-        memory.is_recovered = recovery::replay_log_page_into_ledger(ledger, &self.log, directory)?;
+        memory.is_recovered = ledger::replay_log_page_into_ledger(ledger, &self.log, directory)?;
         Ok(Some(StepProgress::More))
     }
 

@@ -4,11 +4,8 @@
 //! difference to a file. The comparison is idempotent, so a step can be interrupted at any point.
 
 mod collector;
-mod config;
 mod job;
 mod ledger;
-mod notices;
-mod recovery;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -26,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use self::job::{ExportConnector, ExportJob};
 
 pub use self::job::{ExportStatus, KIND};
-pub use config::{ConfigError, ExportConfig, check_config};
+pub use crate::config::{ConfigError, ExportConfig, check_config};
 
 /// Writes the outgoing transfers. It has no HTTPS routes and does not run on standbys.
 pub struct TransferExporter {

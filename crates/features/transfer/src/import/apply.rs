@@ -1,25 +1,27 @@
 //! Applies a verified transfer file.
 //!
-//! First the file's number is stored as missing, together with the updated object histories. Then the hub withdraws and publishes,
-//! which is idempotent. Only then is the number marked as imported. A crash or error in between thus leaves a file that is applied
-//! again, or a gap that a resend fills, and no older file can undo the changes.
+//! First the file's number is stored as missing, together with the updated object histories. Then the hub withdraws and
+//! publishes, which is idempotent. Only then is the number marked as imported. A crash or error in between thus leaves
+//! a file that is applied again, or a gap that a resend fills, and no older file can undo the changes.
 //!
 //! A sender that was restored from backup identifies some withdrawals only by digest. Files may arrive in any order.
+//!
+//! A roster entry must authorise this hub to import a partner's files (specification section 18.1).
 
 use std::collections::BTreeMap;
 
-use cresset_federation::{PublicationDigest, Transfer, TransferDenial, Withdrawal};
+use cresset_federation::{Partner, Partners, PartnersError, PublicationDigest, Transfer, TransferDenial, Withdrawal};
 use cresset_gateway::HubInfo;
+use cresset_gateway::storage::GatewayStorage;
 use cresset_hub::error::ServiceError;
 use cresset_hub::imports::{ImportOutcome, ImportService, ImportSource};
 use cresset_hub::withdrawal::Class;
-use cresset_protocol::ids::{GroupId, ObjectUuid};
+use cresset_protocol::ids::{GroupId, HubId, ObjectUuid};
+use cresset_protocol::membership::RosterChain;
 
-use super::agreement::ImportAgreement;
-use super::history::{FileNumbering, FilePosition, ObjectImportHistory, PublicationState};
 use super::state::{
-    ImportChanges, PartnerImportState, PartnerStore, SenderState, history_row_key, publication_row_key,
-    push_evicting_oldest,
+    FileNumbering, FilePosition, ImportChanges, ObjectImportHistory, PartnerImportState, PartnerStore,
+    PublicationState, SenderState, history_row_key, publication_row_key, push_evicting_oldest,
 };
 use super::status::{SkippedObject, split_hint};
 
@@ -367,4 +369,45 @@ fn resolve_withdrawals_by_digest(
         }
     }
     Ok(())
+}
+
+#[derive(PartialEq, Eq)]
+pub(super) struct ImportAgreement {
+    /// The current agreement, with this hub as the local endpoint.
+    pub(super) partner: Partner,
+    /// Whether the roster now assigns the partner to another hub. This hub then accepts only withdrawals of its earlier imports.
+    is_replaced: bool,
+}
+
+impl ImportAgreement {
+    /// Finds the roster's entry for partner `name`. Fails unless it names this hub, or a hub that has replaced this
+    /// one.
+    pub(super) fn find(
+        chain: &RosterChain,
+        name: &str,
+        me: HubId,
+        storage: &GatewayStorage,
+    ) -> Result<Self, ServiceError> {
+        let error = match Partners::find_usable_entry(chain, name, &me) {
+            Ok(partner) => return Ok(Self { partner, is_replaced: false }),
+            Err(error) => error,
+        };
+
+        // If the roster names another hub, this one counts as replaced only if it has imported files before.
+        let partners = Partners::from_chain(chain).unwrap_or_default();
+        if matches!(error, PartnersError::OtherHub { .. })
+            && let Some(listed) = partners.find_by_name(name)
+            && !PartnerStore::new(storage, listed.consortium).load_state()?.senders.is_empty()
+        {
+            let partner = Partner { hub: me, ..listed.clone() };
+            partner.check(chain.effective().body()).map_err(|error| {
+                ServiceError::usage_error(error)
+                    .with_hint("a replaced hub accepts withdrawals only while it is active and keeps its role")
+            })?;
+            return Ok(Self { partner, is_replaced: true });
+        }
+
+        Err(ServiceError::usage_error(error)
+            .with_hint("officers list a partner with `cresset-pki roster next --partner`"))
+    }
 }

@@ -23,11 +23,9 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::KIND;
-use super::agreement::ImportAgreement;
-use super::apply::Importer;
+use super::apply::{ImportAgreement, Importer};
 use super::directory::{EVIDENCE, FileChangeStamp, ImportDirectory, IncomingFiles, SET_ASIDE};
-use super::history::FileNumbering;
-use super::state::{ImportChanges, PartnerImportState, PartnerStore, SenderState, push_evicting_oldest};
+use super::state::{FileNumbering, ImportChanges, PartnerImportState, PartnerStore, SenderState, push_evicting_oldest};
 use super::status::{ImportStatus, MissingFiles, PartnerLogFork, RejectedFile, ResumeDecision};
 use crate::config::ImportConfig;
 use crate::key::TransferKey;
@@ -53,7 +51,7 @@ pub(crate) struct ImportJob {
     imports: Arc<ImportService>,
     pub(super) storage: GatewayStorage,
     key: Arc<TransferKey>,
-    pub(super) verifier: CachingVerifier,
+    verifier: CachingVerifier,
     started: UnixSeconds,
     /// Held during imports and operator actions.
     work: Mutex<ImportWorkState>,
@@ -61,9 +59,9 @@ pub(crate) struct ImportJob {
     status: Mutex<ImportStatus>,
 }
 
-pub(super) struct ImportWorkState {
-    pub(super) directory: ImportDirectory,
-    pub(super) chain: Option<RosterChain>,
+struct ImportWorkState {
+    directory: ImportDirectory,
+    chain: Option<RosterChain>,
     /// The local roster version, whether this hub may release, and whether the sender is suspended. A change retries blocked files.
     retry_conditions: (RosterVersion, bool, bool),
 }
@@ -363,7 +361,7 @@ impl ImportJob {
     /// Rebuilds what `cresset transfer status` shows about the files from one partner, and reports its most severe
     /// problem as the health of this connection. Operators read this copy, so that they need not wait for a running
     /// import.
-    pub(super) fn update_status(
+    fn update_status(
         &self,
         store: &PartnerStore,
         state: &PartnerImportState,

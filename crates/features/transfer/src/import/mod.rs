@@ -1,9 +1,7 @@
 //! The receiving side: one connector for each `[[transfer_in]]`, which verifies the files in a directory and imports them.
 
-mod agreement;
 mod apply;
 mod directory;
-mod history;
 mod job;
 mod state;
 mod status;

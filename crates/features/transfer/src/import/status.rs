@@ -157,7 +157,7 @@ impl ImportProblemKind {
 
 impl ImportStatus {
     /// The fork that has stopped the import.
-    pub fn unresolved_fork(&self) -> Option<&PartnerLogFork> {
+    fn unresolved_fork(&self) -> Option<&PartnerLogFork> {
         self.forks.last().filter(|fork| fork.resumed.is_none())
     }
 

@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 
 use cresset_interop::Formats;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_protocol::object::diff::{Step, diff};
+use cresset_protocol::object::patch::{Step, diff};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::catalog::{ExtractBytes, ExtractId};

@@ -4,10 +4,10 @@ mod inference;
 
 use std::str::FromStr;
 
+use super::attribute::RowState;
 use super::cell::{is_blank_or_placeholder, sanitise_and_shorten_name};
-use super::details::RowState;
-use super::handling;
 use super::hint::{self, TypeHint, has_any_word, has_word, split_words};
+use super::labels;
 use super::report::ColumnUse;
 use crate::formats::intake::IntakeError;
 use crate::formats::intelmq::is_dotted_field;
@@ -158,7 +158,7 @@ impl ColumnMeaning {
             Some(FieldKind::Victim) => return Some(Self::Victim),
             // A header such as `Notes (TLP:AMBER)` labels its column; it does not mean that the cells are labels.
             Some(_) if signs::in_text(header).tlp.is_none() => return Some(Self::Label),
-            None if handling::is_handling_header(words) => return Some(Self::Label),
+            None if labels::is_handling_header(words) => return Some(Self::Label),
             _ => {}
         }
 

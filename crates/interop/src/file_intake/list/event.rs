@@ -1,21 +1,24 @@
-//! Collects the values of a list, determines the scope of each label, and writes a MISP event.
+//! Collects the values of a list, determines the scope of each label, and writes a MISP event with the publisher's
+//! options.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::mem::take;
+use std::str::FromStr;
 
 use cresset_protocol::object::marking::Pap;
 use jiff::Timestamp;
 use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
 
-use super::attribute::{ListAttributeJson, ParsedRow, PendingAttribute, classify_row};
-use super::details::RowState;
-use super::doubts::{self, DefangStatistics, LinkStatistics, TextKind, could_be_contact};
-use super::entry::{ListValue, TypeAmbiguity};
+use super::attribute::{ListAttributeJson, ParsedRow, PendingAttribute, RowState, classify_row};
+use super::entry::{DefangStatistics, LinkStatistics, ListValue, TextKind, TypeAmbiguity, could_be_contact};
 use super::labels::{ListLabels, Tag};
 use super::report::{LineLocation, LineOutcome, ListReport, NoteKind};
+use super::{cell, entry};
 use crate::formats::feed::FeedHeader;
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
+use crate::values::labelling::{HELD, escape_for_display};
 
 /// Maximum indicators per list. Each uses up to eight of an object's limited number of JSON values.
 const ENTRIES_MAX: usize = 500_000;
@@ -319,7 +322,7 @@ impl ListEventBuilder {
     pub(super) fn end_paragraph(&mut self) {
         let Paragraph { positions, restrictions } = take(&mut self.paragraph);
         let are_files =
-            doubts::is_file_listing(positions.iter().filter_map(|at| Some(&self.attributes.get(*at)?.entry)));
+            entry::is_file_listing(positions.iter().filter_map(|at| Some(&self.attributes.get(*at)?.entry)));
         for at in positions {
             let Some(attribute) = self.attributes.get_mut(at) else { continue };
             attribute.labels.merge(restrictions);
@@ -469,6 +472,71 @@ struct ListEventJson<'t> {
     tags: Vec<Tag>,
     #[serde(rename = "Attribute")]
     attributes: Vec<ListAttributeJson>,
+}
+
+/// A JSON object whose members stay unparsed, because a list can have half a million attributes.
+type RawJsonObject = BTreeMap<String, Box<RawValue>>;
+
+/// When the values of a list were seen, as its publisher states it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListDate(Timestamp);
+
+impl FromStr for ListDate {
+    type Err = IntakeError;
+
+    fn from_str(text: &str) -> Result<Self, IntakeError> {
+        let hint = "write it like 2026-03-04 or 2026-03-04T12:00:00Z";
+        cell::parse_time(text)
+            .map(Self)
+            .ok_or_else(|| IntakeError::new(format!("invalid date `{}`", escape_for_display(text)), hint))
+    }
+}
+
+/// Gives a date to the values of a list's event that have none.
+///
+/// # Errors
+/// Fails if the document is not a MISP event imported from a list.
+pub fn date_list(event: &[u8], seen: ListDate) -> Result<Vec<u8>, IntakeError> {
+    edit_event_array(event, "Attribute", |attributes| {
+        let time = to_raw_value(&seen.0.to_string())?;
+        for attribute in attributes {
+            let mut fields: RawJsonObject = serde_json::from_str(attribute.get())?;
+            fields.entry("last_seen".to_owned()).or_insert_with(|| time.clone());
+            *attribute = to_raw_value(&fields)?;
+        }
+        Ok(())
+    })
+}
+
+/// Marks a list's event so that all of it waits until a reviewer gives it a label.
+///
+/// # Errors
+/// Fails if the document is not a MISP event imported from a list.
+pub fn hold_list(event: &[u8]) -> Result<Vec<u8>, IntakeError> {
+    edit_event_array(event, "Tag", |tags| {
+        let held = to_raw_value(&serde_json::json!({ "name": HELD }))?;
+        tags.retain(|tag| tag.get() != held.get());
+        tags.push(held);
+        Ok(())
+    })
+}
+
+fn edit_event_array(
+    document: &[u8],
+    key: &str,
+    change: impl FnOnce(&mut Vec<Box<RawValue>>) -> serde_json::Result<()>,
+) -> Result<Vec<u8>, IntakeError> {
+    let edited = serde_json::from_slice(document).and_then(|mut wrapper: BTreeMap<String, RawJsonObject>| {
+        let event =
+            wrapper.get_mut("Event").ok_or_else(|| <serde_json::Error as serde::de::Error>::missing_field("Event"))?;
+        let mut members = serde_json::from_str(event.get(key).map_or("[]", |list| list.get()))?;
+        change(&mut members)?;
+        event.insert(key.to_owned(), to_raw_value(&members)?);
+        serde_json::to_vec(&wrapper)
+    });
+    edited.map_err(|error| {
+        IntakeError::new(format!("it is not a MISP event imported from a list: {error}"), "import the list first")
+    })
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ use super::entry::ListValue;
 use super::hint::{self, TypeHint, split_words};
 use super::labels::find_restrictions_in_remark;
 use super::prose::{self, split_key_value};
-use super::{category, date};
 use crate::formats::signs;
 
 /// Maximum words before the value in `C2 server 203.0.113.7`.
@@ -109,8 +108,8 @@ pub(super) fn add_remarks_of_statement(row: &mut ParsedRow, comment: &str, other
 
 fn apply_remark_to_row(row: &mut ParsedRow, remark: &str) {
     reclassify_values_by_remark(row, remark);
-    row.date = row.date.or_else(|| date::parse_leading_date(remark));
-    if row.entries.iter().any(ListValue::is_address) && category::is_victim_category(strip_brackets(remark)) {
+    row.date = row.date.or_else(|| cell::parse_leading_date(remark));
+    if row.entries.iter().any(ListValue::is_address) && hint::is_victim_category(strip_brackets(remark)) {
         row.mark_as_victims();
     }
 }

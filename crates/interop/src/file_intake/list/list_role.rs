@@ -1,9 +1,9 @@
 //! The meaning of the JSON keys that lead to a list.
 
+use super::attribute::RowState;
 use super::column::ColumnMeaning;
-use super::details::RowState;
+use super::hint;
 use super::hint::TypeHint;
-use super::{category, hint};
 
 /// What the keys around a list say about its records, as in `{"allowlist": […]}`.
 #[derive(Default)]
@@ -21,8 +21,8 @@ impl ListRole {
         for key in path.split('.') {
             let words = hint::split_words(key);
             role.is_of_victims |= ColumnMeaning::from_header(key) == Some(ColumnMeaning::Victim)
-                || category::is_victim_category(key)
-                || category::is_victim_heading(&words)
+                || hint::is_victim_category(key)
+                || hint::is_victim_heading(&words)
                 || hint::has_third_party_word(&words);
             role.is_benign |= hint::states_benign_verdict(&words)
                 || hint::has_any_word(&words, "exceptions exclude excluded exclusions");

@@ -6,8 +6,7 @@ use std::collections::BTreeSet;
 
 use super::attribute::ParsedRow;
 use super::column::{ChoiceOrigin, ColumnChoice, ColumnMeaning};
-use super::doubts::TextKind;
-use super::entry::TypeAmbiguity;
+use super::entry::{TextKind, TypeAmbiguity};
 use super::event::{LabelScope, ListEventBuilder};
 use super::hint::{self, TypeHint, split_words};
 use super::labels::{ListLabels, find_restrictions_in_remark, keep_only_restrictions};
@@ -20,7 +19,7 @@ use super::row_reader::parse_victims;
 use super::section::{self, PHRASE_WORDS_MAX, SectionContext, TextLine};
 use super::syntax::{Action, Statement, TextSyntax};
 use super::table::Table;
-use super::{cell, edition};
+use super::{cell, known};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::labelling::escape_for_display;
@@ -115,7 +114,7 @@ impl<'c> ListReader<'c> {
         if let Some(header) = &mut self.event.feed
             && !labels.is_empty()
         {
-            edition::record_unclear_text(header, name);
+            known::record_unclear_text(header, name);
         }
 
         self.event.apply_heading_labels(labels, LabelScope::Section);
@@ -226,7 +225,7 @@ impl<'c> ListReader<'c> {
         if let Some(header) = &mut self.event.feed
             && row.signs.suspected.or(row.comment_signs.suspected).is_some()
         {
-            edition::record_unclear_text(header, text);
+            known::record_unclear_text(header, text);
         }
     }
 
@@ -428,7 +427,7 @@ impl<'c> ListReader<'c> {
         if let Some(header) = &mut self.event.feed
             && !labels.is_empty()
         {
-            edition::record_unclear_text(header, cursor.line);
+            known::record_unclear_text(header, cursor.line);
         }
 
         let report = &mut self.event.report;

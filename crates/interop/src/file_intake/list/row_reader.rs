@@ -2,18 +2,16 @@
 
 use cresset_protocol::object::marking::Tlp;
 
-use super::attribute::ParsedRow;
-use super::category::{AMBIGUOUS, is_victim_category, parse_host_role};
+use super::attribute::{ParsedRow, RowState};
 use super::cell::{self, is_blank_or_placeholder, parse_flag};
 use super::column::{Column, ColumnMeaning};
-use super::details::RowState;
 use super::entry::ListValue;
-use super::hint::{self, TypeHint, has_word, split_words};
+use super::hint::{self, AMBIGUOUS, TypeHint, has_word, is_victim_category, parse_host_role, split_words};
 use super::labels::find_restrictions_in_remark;
 use super::line::{self, ROLE_WORDS_MAX};
 use super::record::COLUMNS_MAX;
 use super::section::SectionContext;
-use super::{date, handling, prose};
+use super::{labels, prose};
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::classification::HostRole;
 
@@ -196,7 +194,7 @@ impl<'r> RowReader<'r> {
             ColumnMeaning::Hosting => self.read_hosting(index, column, cell),
             State | Removed | Malware | Confidence | Port => self.read_detail(column, cell),
             // `deleted` and `revoked` have either flags or dates.
-            ColumnMeaning::Benign if date::parse_time(cell).is_some() => self.row.details.add_state(RowState::Removed),
+            ColumnMeaning::Benign if cell::parse_time(cell).is_some() => self.row.details.add_state(RowState::Removed),
             ColumnMeaning::Benign => self.row.is_benign |= parse_flag(cell) == Some(true),
             Date | FirstSeen | LastSeen | ValidUntil => self.read_date(column.meaning, cell),
             Ignore if column.is_known_to_be_irrelevant() => {}
@@ -317,14 +315,14 @@ impl<'r> RowReader<'r> {
 
     fn read_date(&mut self, meaning: ColumnMeaning, cell: &str) {
         let row = &mut self.row;
-        match (date::parse_time(cell), meaning) {
+        match (cell::parse_time(cell), meaning) {
             // The time of day, beside a column with the day.
             (None, _) if cell.chars().all(|c| c.is_ascii_digit() || c == ':') && cell.contains(':') => {}
             (None, _) if cell.contains(|c: char| c.is_ascii_digit()) => row.unread.push(cell.to_owned()),
             (time, ColumnMeaning::Date) => row.date = row.date.max(time),
             (time, ColumnMeaning::FirstSeen) => row.first_seen = time,
             (time, ColumnMeaning::ValidUntil) => {
-                row.valid_until = time.map(|time| date::extend_date_to_day_end(cell, time))
+                row.valid_until = time.map(|time| cell::extend_date_to_day_end(cell, time))
             }
             (time, _) => row.last_seen = row.last_seen.into_iter().chain(time).min(),
         }
@@ -369,7 +367,7 @@ fn find_cell_restrictions(column: Option<&Column>, cell: &str) -> RestrictionSig
             if column.is_label_field
                 && !(is_sharing_group_id_header(&column.header) && is_blank_or_placeholder(cell)) =>
         {
-            handling::find_restrictions_in_handling_cell(&column.header, cell)
+            labels::find_restrictions_in_handling_cell(&column.header, cell)
         }
         // These are searched when their content is read.
         Some(Column { meaning: ColumnMeaning::Values(_) | ColumnMeaning::Comment, .. }) => RestrictionSigns::default(),

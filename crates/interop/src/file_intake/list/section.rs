@@ -6,7 +6,7 @@ use super::entry::ListValue;
 use super::hint::{self, TypeHint, has_any_word, has_word, split_words, states_benign_verdict};
 use super::line::{ROLE_WORDS_MAX, is_comment, strip_bullet};
 use super::prose::split_key_value;
-use super::{category, date, handling};
+use super::{cell, labels};
 use crate::formats::signs::{self, RestrictionSigns};
 
 /// Maximum words in a heading that has neither markup nor a colon.
@@ -47,7 +47,7 @@ pub(super) fn heading_depth(line: &str) -> usize {
 }
 
 /// Whether a line without values is a heading.
-pub(super) fn is_title(line: &str) -> bool {
+fn is_title(line: &str) -> bool {
     let is_short = line.split_whitespace().nth(TITLE_WORDS_MAX).is_none();
     let is_statement = split_key_value(line).is_some_and(|(key, value)| !key.is_empty() && !value.is_empty());
     line.trim_end_matches('*').ends_with(':')
@@ -116,7 +116,7 @@ impl SectionContext {
         let stays_of_attackers = self.is_of_attackers && is_subheading && named_type.is_some();
 
         self.is_benign = stays_benign || hint::states_benign_verdict(words);
-        self.is_of_attackers = stays_of_attackers || category::is_attacker_heading(words);
+        self.is_of_attackers = stays_of_attackers || hint::is_attacker_heading(words);
     }
 
     /// Ends a section of victims at a heading about the attacker, or at one that is not its subheading.
@@ -134,7 +134,7 @@ impl SectionContext {
         // A wrapped sentence is not a heading: "These are the URLs that receive data about the" / "compromised system:".
         let continues = self.announces_urls && line.starts_with(char::is_lowercase);
         signs::names_victim(line)
-            || category::is_victim_heading(words)
+            || hint::is_victim_heading(words)
             || !continues && hint::mentions_victim_machines(words)
     }
 
@@ -305,7 +305,7 @@ impl<'t> TextLine<'t> {
         let signs = add_restrictions_stated_in_line(text, word_count, context_signs);
 
         let field = split_key_value(strip_bullet(text)).filter(|(key, value)| !key.is_empty() && !value.is_empty());
-        let handling = field.and_then(|(key, value)| handling::find_restrictions_in_handling_line(key, value));
+        let handling = field.and_then(|(key, value)| labels::find_restrictions_in_handling_line(key, value));
 
         let is_mistyped_value = word_count == 1 && text.contains(|c: char| c.is_ascii_digit()) && text.len() > 8
             || !is_comment(line) && field.is_some_and(announces_unreadable_value);
@@ -317,7 +317,7 @@ impl<'t> TextLine<'t> {
             states_handling: handling.is_some(),
             is_title: is_title(text) && !is_mistyped_value,
             has_markup: is_comment(line) || heading_depth(text) > 0 || text.ends_with(':'),
-            date: date::parse_leading_date(text),
+            date: cell::parse_leading_date(text),
             is_mistyped_value,
         }
     }

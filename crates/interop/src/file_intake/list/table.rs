@@ -10,7 +10,7 @@ use super::line::{self, ROLE_WORDS_MAX, is_comment};
 use super::record::{SEPARATORS, Separator, is_divider_or_code_fence};
 use super::row_reader::{RowReader, TableRow, filled_cells};
 use super::section::SectionContext;
-use super::{cell, handling, prose};
+use super::{cell, labels, prose};
 use crate::formats::intake::IntakeError;
 use crate::formats::intelmq::is_dotted_field;
 use crate::formats::signs::{self, RestrictionSigns};
@@ -339,8 +339,7 @@ impl Table {
             let is_unread =
                 if column.is_label_field { cell.contains(", ") } else { (1..="false".len()).contains(&cell.len()) };
             if is_unread {
-                found =
-                    found.and(handling::find_restrictions_in_json_field(&column.header, cell, column.is_label_field));
+                found = found.and(labels::find_restrictions_in_json_field(&column.header, cell, column.is_label_field));
             }
         }
         found
@@ -357,7 +356,7 @@ impl Table {
                 let is_field = signs::field_kind(key).is_some();
                 let pair = if is_field { signs::in_field(key, value) } else { signs::find_signs_in_list_cell(key) };
                 pair.and(signs::find_signs_in_list_cell(value))
-                    .and(handling::find_restrictions_in_handling_line(key, value).unwrap_or_default())
+                    .and(labels::find_restrictions_in_handling_line(key, value).unwrap_or_default())
             }
             _ => {
                 let counted = filled.iter().filter(|(at, _)| is_words || !is_label(*at));

@@ -4,8 +4,8 @@ use cresset_protocol::ids::Country;
 use ipnet::IpNet;
 use thiserror::Error;
 
-use super::builtin::{BUILT_IN, MEMBER_STATES};
 use super::index::{BenignCategory, GuardIndex, GuardScope, NameMatches};
+use super::lists::{BUILT_IN, MEMBER_STATES};
 use super::public_suffix_len;
 use crate::values::observable::Observable;
 

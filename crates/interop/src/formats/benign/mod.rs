@@ -3,7 +3,6 @@
 //! Blocking a domain blocks its subdomains, and blocking a network blocks its addresses. So a value is also guarded if it contains
 //! one that is. A URL with a path, and a tenant's subdomain of shared hosting, block nothing else and are not guarded by their host.
 
-mod builtin;
 mod declared;
 mod index;
 mod lists;
@@ -20,8 +19,8 @@ use ipnet::IpNet;
 use psl::Psl;
 use sha2::{Digest, Sha256};
 
-use self::builtin::{BUILT_IN, NATIONAL};
 use self::index::{GuardIndex, GuardScope, NameMatches};
+use self::lists::{BUILT_IN, NATIONAL};
 use super::indicator::{Indicator, RULE_TYPES, parse_wildcard_domain};
 use super::misp::default_category;
 use super::misp::warninglist::WarningLists;
@@ -40,7 +39,7 @@ const TRUSTED_IPV4_PREFIX_MIN: u8 = 10;
 const TRUSTED_IPV6_PREFIX_MIN: u8 = 20;
 
 static BUILT_IN_DIGEST: LazyLock<[u8; 32]> =
-    LazyLock::new(|| builtin::SOURCES.iter().fold(Sha256::new(), |sum, data| sum.chain_update(data)).finalize().into());
+    LazyLock::new(|| lists::SOURCES.iter().fold(Sha256::new(), |sum, data| sum.chain_update(data)).finalize().into());
 
 /// What one hub adds to the built-in data and the warning lists.
 #[derive(Clone, Debug, Default)]
@@ -292,7 +291,7 @@ impl Guard {
         let (host, path) = split_host_and_path(url)?;
         let is_root = matches!(path, "" | "/" | "/?");
 
-        let reason = match builtin::parse_network(host) {
+        let reason = match lists::parse_network(host) {
             Some(address) if is_root => self.benign_reason_for_network(address)?,
             Some(address) => self
                 .benign_reason_for_network(address)

@@ -438,13 +438,13 @@ const TAGS_MAX: usize = 32;
 /// Descriptive tags. Handling tags are left out, because markings carry that information.
 #[derive(Default)]
 struct DescriptiveTags {
-    pub(super) of_object: BTreeMap<String, Marking>,
+    of_object: BTreeMap<String, Marking>,
     /// Keyed by the path of the outermost list element that contains the tag.
     of_elements: HashMap<Vec<PathStep>, BTreeMap<String, Marking>>,
 }
 
 impl DescriptiveTags {
-    pub(super) fn from_view(schema: &dyn Schema, view: &VerifiedView) -> Self {
+    fn from_view(schema: &dyn Schema, view: &VerifiedView) -> Self {
         let mut tags = Self::default();
         for unit in view.units().of_kind(UnitKind::Tag) {
             let is_of_object = texts(schema, &unit, FieldRoles::OBJECT_LABEL).next().is_some();
@@ -479,11 +479,11 @@ const TEXTS_BYTES_MAX: usize = 1 << 20;
 struct ReportTexts {
     /// One report for each marking, so that a stricter text does not restrict the others.
     by_marking: BTreeMap<Marking, String>,
-    pub(super) omitted: usize,
+    omitted: usize,
 }
 
 impl ReportTexts {
-    pub(super) fn from_units(schema: &dyn Schema, units: &Units, container: &Marking) -> Self {
+    fn from_units(schema: &dyn Schema, units: &Units, container: &Marking) -> Self {
         let mut reports = Self::default();
         let mut bytes = 0;
 
@@ -529,7 +529,7 @@ pub fn is_converted_copy(event: &ObjectUuid, document: &[u8]) -> bool {
 }
 
 /// Derives an element's UUID. It can confirm a guess of `name`, so only readers who may see `name` may get it.
-pub(super) fn derive_element_uuid(event: &ObjectUuid, name: &str) -> ObjectUuid {
+fn derive_element_uuid(event: &ObjectUuid, name: &str) -> ObjectUuid {
     let mut bytes = derive_name_based_uuid(event, name).0;
     bytes.iter_mut().rev().zip(derive_uuid_suffix(event).iter().rev()).for_each(|(byte, own)| *byte = *own);
     uuid_from_digest(&bytes)

@@ -8,7 +8,6 @@ mod code_page;
 mod collector;
 pub(crate) mod html;
 pub(crate) mod mail;
-mod office;
 mod pdf;
 mod text;
 mod xml;
@@ -115,7 +114,7 @@ pub fn outside_cells(file: &[u8]) -> Result<Vec<TextFragment>, ExtractionError> 
 /// As [`outside_cells`], for a file that shares its budget for decompressed bytes with others.
 pub(crate) fn extract_text_outside_cells(file: &[u8], inflated_left: &mut usize) -> Result<Vec<TextFragment>> {
     Ok(TextCollector::collect_within_budget(inflated_left, |sink| {
-        office::collect_document_text(sink, file, xml::CellHandling::Skip)
+        archive::collect_document_text(sink, file, xml::CellHandling::Skip)
     })?
     .found
     .pieces)
@@ -135,7 +134,7 @@ pub(crate) struct DocumentText {
 pub(crate) fn extract_document_text(file: &[u8], inflated_left: &mut usize) -> Result<DocumentText> {
     let read = |sink: &mut TextCollector| {
         if is_zip(file) {
-            office::collect_document_text(sink, file, xml::CellHandling::Read)
+            archive::collect_document_text(sink, file, xml::CellHandling::Read)
         } else {
             pdf::collect_document_text(sink, file)
         }
@@ -179,7 +178,7 @@ fn collect_file_text(sink: &mut TextCollector, file: &[u8], declared: Option<Cod
 fn collect_package_text(sink: &mut TextCollector, file: &[u8]) -> Result<()> {
     let archive = Archive::open(file)?;
     if archive.is_office_document() {
-        return office::collect_document_text(sink, file, xml::CellHandling::Read);
+        return archive::collect_document_text(sink, file, xml::CellHandling::Read);
     }
     archive::collect_zip_text(sink, archive)
 }

@@ -12,13 +12,14 @@ use cresset_protocol::object::view::VerifiedView;
 use serde::Deserialize;
 
 use super::document::{
-    FILE_BYTES_MAX, FileKind, KIND_KEY, WrappedFile, derive_uuid, hash_length_prefixed_fields, invalid_wrapper_error,
+    FILE_BYTES_MAX, FileKind, KIND_KEY, PartKind, WrappedFile, derive_uuid, hash_length_prefixed_fields,
+    invalid_wrapper_error,
 };
-use super::marked::{self, MarkedFile};
-use super::part::PartKind;
+use super::units::MarkedFile;
 use super::{sigma, units, yara};
-use crate::formats::correction::{CorrectedDocument, Correction, CorrectionError};
-use crate::formats::format::{Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope};
+use crate::formats::format::{
+    CorrectedDocument, Correction, CorrectionError, Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope,
+};
 use crate::formats::intake::{
     self, Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
 };
@@ -160,7 +161,7 @@ impl Format for FileFormat {
     fn speaks_for_document(&self, unit: &Unit) -> bool {
         let mut texts = fields::texts(self, unit, FieldRoles::BODY);
         ["header", "file"].contains(&unit.type_name.as_str())
-            || texts.any(|text| marked::has_ambiguous_restriction_comment(self.0, &text))
+            || texts.any(|text| units::has_ambiguous_restriction_comment(self.0, &text))
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
@@ -250,7 +251,7 @@ fn apply_reviewed_label(document: &mut WrappedFile, tlp: Tlp) -> Result<(), Corr
 /// Identifies a rule file by its name and first rule, so that edits become new versions, and other files by name and content.
 /// The name is the publisher's title, or else that of the file.
 fn compute_identity_digest(document: &WrappedFile) -> Result<[u8; 32], IntakeError> {
-    let parts = marked::lint_and_split_file(document)?;
+    let parts = units::lint_and_split_file(document)?;
     let content = match (document.kind, &document.text, &document.base64) {
         (FileKind::File, Some(content), _) | (FileKind::File, _, Some(content)) => Some(content),
         _ => parts.iter().find(|part| part.kind == PartKind::Content).map(|first| &first.identity),

@@ -6,8 +6,6 @@
 
 mod document;
 mod format;
-mod marked;
-mod part;
 mod set;
 mod sigma;
 mod units;

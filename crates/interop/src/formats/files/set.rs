@@ -10,8 +10,10 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::units::Units;
 
-use super::document::{FileKind, derive_uuid, hash_length_prefixed_fields};
-use super::part::{FilePart, PartKind, UnmetRequirement, append_with_edits, index_dependents};
+use super::document::{
+    FileKind, FilePart, PartKind, UnmetRequirement, append_with_edits, derive_uuid, hash_length_prefixed_fields,
+    index_dependents,
+};
 use super::{sigma, units, yara};
 use crate::values::labelling::escape_for_display;
 
@@ -420,14 +422,14 @@ const ENTRY_BYTES: usize = 96;
 ///
 /// Every hub checks each file itself: its origin may run a release that checks less.
 pub struct CheckedFile {
-    pub(super) text: String,
-    pub(super) digest: [u8; 32],
+    text: String,
+    digest: [u8; 32],
     /// The parsed rules, or the parse error.
-    pub(super) rules: Result<ParsedRules, String>,
+    rules: Result<ParsedRules, String>,
     tlp: Tlp,
 }
 
-pub(super) enum ParsedRules {
+enum ParsedRules {
     Sigma(Vec<sigma::SigmaItem>),
     Yara(Vec<yara::YaraItem>),
     None,

@@ -1,23 +1,19 @@
 //! Cuts a Sigma file into its YAML documents, and finds the rules that correlations and filters refer to.
 
 mod detection;
-mod item;
-mod lint;
 mod regex;
-mod require;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use self::item::{SigmaRuleName, mark_circular_correlations_unloadable, resolve_references};
-use super::part::{
+use self::detection::invalid_rule_error;
+use super::document::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_size_and_characters,
-    find_header_comments_end, limit_exceeded_error, require_rules_and_propagate_errors,
+    find_header_comments_end, index_dependents, limit_exceeded_error, require_rules_and_propagate_errors,
 };
 use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
 use crate::formats::intake::IntakeError;
-use require::invalid_rule_error;
-
-pub(super) use self::item::{SigmaItem, resembles_uuid};
+use crate::values::labelling::escape_for_display;
 
 /// Typical top-level keys, used to recognise a rule.
 const KEYS: [&str; 6] = ["title", "logsource", "detection", "condition", "correlation", "falsepositives"];
@@ -150,7 +146,7 @@ impl SigmaFileParser<'_> {
     /// Lints a YAML document and fills in its item. It is a template, a correlation, a filter or a detection rule.
     fn lint_document_into_item(&mut self, item: &mut SigmaItem, mut root: YamlNode) -> Result<(), RuleError> {
         record_title_labels_and_values(&mut item.part, &root);
-        lint::check_document_structure(&root)?;
+        detection::check_document_structure(&root)?;
 
         let names = ["id", "name"].into_iter().filter_map(|key| root.get_non_null(key));
         item.names = names.map(|node| read_rule_name(self.text, node)).collect::<Result<_, _>>()?;
@@ -194,7 +190,7 @@ impl SigmaFileParser<'_> {
     fn lint_and_remember_rule(&mut self, item: &mut SigmaItem, root: YamlNode) -> Result<(), RuleError> {
         // pySigma always treats the merged document as a detection rule.
         let is_plain = !is_correlation_or_filter(&root);
-        require::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
+        detection::ensure(is_plain, &root, "`correlation` and `filter` do not work with `action`")?;
         lint_rule(&mut item.part, &root)?;
 
         root.get_non_null("title").and_then(YamlNode::text).unwrap_or_default().clone_into(&mut item.part.name);
@@ -259,7 +255,7 @@ fn is_correlation_or_filter(root: &YamlNode) -> bool {
 
 /// Lints a rule. A rule with only a minor error is shared, but omitted from rule sets.
 fn lint_rule(part: &mut FilePart, root: &YamlNode) -> Result<(), RuleError> {
-    match lint::check_rule(root) {
+    match detection::check_rule(root) {
         Err(fault) if fault.is_minor => part.set_unloadable(fault),
         other => other?,
     }
@@ -408,6 +404,190 @@ fn read_rule_name(text: &str, node: &YamlNode) -> Result<SigmaRuleName, RuleErro
     if written.is_empty() || text.get(start..start + written.len()) != Some(written) {
         return Err(not_plain_name_error(node));
     }
-    let compared = lint::parse_uuid(written).map_or_else(|| written.to_owned(), |id| id.to_string());
+    let compared = detection::parse_uuid(written).map_or_else(|| written.to_owned(), |id| id.to_string());
     Ok(SigmaRuleName { text: compared, range: start..start + written.len() })
+}
+
+/// A part of a Sigma file with the places that [`RuleSet`](crate::files::RuleSet) rewrites.
+#[derive(Default)]
+pub(super) struct SigmaItem {
+    pub(super) part: FilePart,
+    /// Its `id` and `name`.
+    pub(super) names: Vec<SigmaRuleName>,
+    /// The ids and names of the rules that it refers to.
+    pub(super) references: Vec<SigmaRuleName>,
+    /// Those of `names` that a template replaces.
+    overridden: Vec<String>,
+    /// Whether the first of `names` is its `id`.
+    has_id: bool,
+    is_filter: bool,
+}
+
+/// A normalised id or name, and its range in the file.
+pub(super) struct SigmaRuleName {
+    pub(super) text: String,
+    pub(super) range: Range<usize>,
+}
+
+/// Maximum filters per rule. Each adds a level of brackets, which pySigma parses recursively.
+const FILTERS_MAX: usize = 8;
+
+/// Whether Python may parse a name as a UUID, which pySigma then looks up among the ids of all files.
+pub(super) fn resembles_uuid(name: &str) -> bool {
+    let digits = name.replace("urn:", "").replace("uuid:", "").replace(['{', '}', '-'], "");
+    let is_digit = |c: char| c.is_ascii_hexdigit() || c.is_numeric() || c.is_whitespace() || "+_xX".contains(c);
+    digits.chars().count() == 32 && digits.chars().all(is_digit)
+}
+
+/// Resolves references. Unlike a filter, a correlation may refer only to its own file, since other hubs may lack other files.
+fn resolve_references(items: &mut [SigmaItem]) {
+    let mut index = RuleIndex::new(items);
+
+    for (position, SigmaItem { part, references, is_filter, .. }) in items.iter_mut().enumerate() {
+        for reference in references.iter() {
+            match index.find_target(reference, position) {
+                Ok(Some(target)) => {
+                    part.needs.push(target);
+                    index.mark_unloadable_if_name_misresolves(part, reference);
+                    if *is_filter {
+                        index.count_filter_and_enforce_limit(part, reference, target);
+                    }
+                }
+                Ok(None) if *is_filter => part.unmet_requirement = Some(UnmetRequirement::Rules),
+                Ok(None) => keep_first_error(part, missing_rule_error(reference)),
+                Err(error) => keep_first_error(part, error),
+            }
+        }
+    }
+}
+
+fn keep_first_error(part: &mut FilePart, error: RuleError) {
+    part.fault.get_or_insert(error);
+}
+
+fn missing_rule_error(reference: &SigmaRuleName) -> RuleError {
+    let cause = format!("the rule `{}` is not among the other rules of this file", escape_for_display(&reference.text));
+    RuleError::new(reference.range.start, cause, "put both in one file, with `---` between them")
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NameTarget {
+    /// The position of the only rule with the name.
+    Rule(usize),
+    Ambiguous,
+}
+
+/// The rules of a file, by id and by name.
+#[derive(Default)]
+struct RuleIndex {
+    targets: BTreeMap<String, NameTarget>,
+    /// The positions of filters and of rules with an aggregation, to which nothing may refer.
+    unusable: BTreeSet<usize>,
+    ids: BTreeSet<String>,
+    overridden: BTreeSet<String>,
+    /// The number of filters so far, by the position of their rule.
+    filters: BTreeMap<usize, usize>,
+}
+
+impl RuleIndex {
+    /// Indexes the names of all rules and templates of a file.
+    fn new(items: &[SigmaItem]) -> Self {
+        let mut index = Self::default();
+        for (position, item) in items.iter().enumerate() {
+            if item.is_filter || matches!(item.part.unmet_requirement, Some(UnmetRequirement::Aggregation)) {
+                index.unusable.insert(position);
+            }
+
+            index.overridden.extend(item.overridden.iter().cloned());
+            match item.part.kind {
+                PartKind::Content => index.add_rule(position, item),
+                // A template's id or name overrides that of its rules, and shadows any other rule in a set.
+                PartKind::Template => index.overridden.extend(item.names.iter().map(|name| name.text.clone())),
+                PartKind::Header | PartKind::Import => {}
+            }
+        }
+        index
+    }
+
+    fn add_rule(&mut self, position: usize, rule: &SigmaItem) {
+        for name in &rule.names {
+            let target = self.targets.entry(name.text.clone()).or_insert(NameTarget::Rule(position));
+            if *target != NameTarget::Rule(position) {
+                *target = NameTarget::Ambiguous;
+            }
+        }
+        if rule.has_id
+            && let Some(id) = rule.names.first()
+        {
+            self.ids.insert(id.text.clone());
+        }
+    }
+
+    /// Marks `part` as unloadable if pySigma would not find the intended rule by this name.
+    fn mark_unloadable_if_name_misresolves(&self, part: &mut FilePart, reference: &SigmaRuleName) {
+        let SigmaRuleName { text, range } = reference;
+        if resembles_uuid(text) && !self.ids.contains(text) {
+            let cause = format!("pySigma treats the name `{}` as an id", escape_for_display(text));
+            part.set_unloadable(RuleError::new(range.start, cause, "rename that rule"));
+        }
+        if self.overridden.contains(text) {
+            let cause = format!("an `action: global` template overrides `{}`", escape_for_display(text));
+            let hint = "remove `id` and `name` from the template";
+            part.set_unloadable(RuleError::new(range.start, cause, hint));
+        }
+    }
+
+    /// Counts a filter of the rule at `target`, and marks it as unloadable if that rule has too many.
+    fn count_filter_and_enforce_limit(&mut self, filter: &mut FilePart, reference: &SigmaRuleName, target: usize) {
+        let count = self.filters.entry(target).or_default();
+        *count += 1;
+        if *count > FILTERS_MAX {
+            let cause = format!("`{}` has more than {FILTERS_MAX} filters", escape_for_display(&reference.text));
+            filter.set_unloadable(RuleError::new(reference.range.start, cause, "combine them into fewer filters"));
+        }
+    }
+
+    /// Finds the rule that the item at `position` refers to. `None` if no other rule of the file has the name.
+    fn find_target(&self, reference: &SigmaRuleName, position: usize) -> Result<Option<usize>, RuleError> {
+        let SigmaRuleName { text, range } = reference;
+        match self.targets.get(text).copied() {
+            Some(NameTarget::Rule(target)) if self.unusable.contains(&target) => {
+                let cause = format!("`{}` is a filter or has `|` in its condition", escape_for_display(text));
+                Err(invalid_rule_error(range.start, &cause))
+            }
+            Some(NameTarget::Rule(target)) if target != position => Ok(Some(target)),
+            Some(NameTarget::Ambiguous) => {
+                let cause = format!("two rules are called `{}`", escape_for_display(text));
+                Err(RuleError::new(range.start, cause, "give each rule its own id and name"))
+            }
+            _ => Ok(None),
+        }
+    }
+}
+
+/// Marks correlations with circular references as unloadable: with them, pySigma would fail to convert the whole set.
+fn mark_circular_correlations_unloadable(items: &mut [SigmaItem]) {
+    let blocked_needs = count_dependencies_blocked_by_cycles(items);
+    for (item, _) in items.iter_mut().zip(blocked_needs).filter(|(_, count)| *count > 0) {
+        let fault = RuleError::new(item.part.body.start, "its references lead to a cycle", "break the cycle");
+        item.part.set_unloadable(fault);
+    }
+}
+
+/// For each item, counts the dependencies that a topological sort never reaches: they are in a cycle or need one.
+fn count_dependencies_blocked_by_cycles(items: &[SigmaItem]) -> Vec<usize> {
+    let users = index_dependents(items.iter().map(|item| &item.part));
+    let mut waiting: Vec<usize> = items.iter().map(|item| item.part.needs.len()).collect();
+    let mut ready: Vec<usize> = (0..).zip(&waiting).filter(|(_, count)| **count == 0).map(|(at, _)| at).collect();
+    while let Some(position) = ready.pop() {
+        for user in users.get(position).into_iter().flatten() {
+            let Some(count) = waiting.get_mut(*user) else { continue };
+            *count -= 1;
+            if *count == 0 {
+                ready.push(*user);
+            }
+        }
+    }
+
+    waiting
 }

@@ -9,7 +9,7 @@ use cresset_protocol::limits::NESTING_DEPTH_MAX;
 use regex::Regex;
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, StrInput};
 
-use super::part::{RuleError, check_rule_size};
+use super::document::{RuleError, check_rule_size};
 
 /// Maximum lines and commas per document, which bounds its values. The parser may buffer a whole `[…]` before its first event.
 const SEPARATORS_MAX: usize = 200_000;
@@ -490,7 +490,7 @@ static TIMESTAMP: LazyLock<Option<Regex>> = LazyLock::new(|| {
 });
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::formats::files) enum ScalarType {
+pub(super) enum ScalarType {
     String,
     Number,
     Boolean,

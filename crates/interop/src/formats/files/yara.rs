@@ -3,12 +3,9 @@
 //! Rules are then checked against the compile errors of YARA and YARA-X. Each rejects some rules that the other accepts.
 
 mod error;
-mod lexical;
-mod regex;
 mod strings;
 mod tokens;
 mod types;
-mod value_type;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,8 +18,8 @@ use self::tokens::{
     ItemExtent, NESTING_MAX, Token, YaraTokenKind, code_tokens, find_token_span, tokenise,
     tokens_after_condition_keyword,
 };
-use self::value_type::{MODULES, YaraType};
-use super::part::{
+use self::types::{MODULES, YaraType};
+use super::document::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, append_with_edits, check_rule_size,
     check_size_and_characters, find_header_comments_end, limit_exceeded_error, require_rules_and_propagate_errors,
 };
@@ -31,7 +28,7 @@ use crate::values::labelling::escape_for_display;
 use error::CORRECT;
 
 pub(super) use self::tokens::{has_rule, is_yara, replace_with_spaces, sanitise_for_concatenation};
-pub(super) use lexical::NAME_BYTES_MAX;
+pub(super) use tokens::NAME_BYTES_MAX;
 
 /// The external variables of LOKI and THOR, which public rules use. All are strings.
 const USUAL_VARIABLES: [&str; 5] = ["extension", "filename", "filepath", "filetype", "owner"];
@@ -290,7 +287,7 @@ impl<'t> YaraFileParser<'t> {
         within: &Range<usize>,
     ) -> Result<(), RuleError> {
         let source = self.text.get(within.clone()).unwrap_or_default();
-        lexical::check_names_and_literals(rule, code, within.start)?;
+        tokens::check_names_and_literals(rule, code, within.start)?;
         strings::check_string_declarations(&rule.variables, source)?;
 
         // The type checker asks `resolve` for the type of each name in the condition. `at` is its offset in the rule.
@@ -478,7 +475,7 @@ impl ConditionToken<'_> {
     fn is_name(&self) -> bool {
         let text = self.token.text;
         let is_word = self.token.kind == YaraTokenKind::Word && !text.starts_with(|first: char| first.is_ascii_digit());
-        is_word && self.peek(-1) != "." && !lexical::OPERATORS.split(' ').any(|word| word == text)
+        is_word && self.peek(-1) != "." && !tokens::OPERATORS.split(' ').any(|word| word == text)
     }
 
     /// `for x in` and `for key, value in` declare loop variables.
@@ -509,17 +506,17 @@ impl ConditionToken<'_> {
 
 /// A part of a YARA file with the places that [`RuleSet`](crate::files::RuleSet) rewrites.
 #[derive(Default)]
-pub(in crate::formats::files) struct YaraItem {
-    pub(in crate::formats::files) part: FilePart,
+pub(super) struct YaraItem {
+    pub(super) part: FilePart,
     /// The name of a rule, or all of an import.
-    pub(in crate::formats::files) name: Range<usize>,
+    pub(super) name: Range<usize>,
     /// The keyword `global`.
-    pub(in crate::formats::files) global: Option<Range<usize>>,
-    pub(in crate::formats::files) condition: Range<usize>,
+    pub(super) global: Option<Range<usize>>,
+    pub(super) condition: Range<usize>,
     /// Names and wildcards in the condition, with the positions of the rules that they stand for.
-    pub(in crate::formats::files) references: Vec<(Range<usize>, Vec<usize>)>,
+    pub(super) references: Vec<(Range<usize>, Vec<usize>)>,
     /// The variables and modules that it needs and a plain scanner lacks.
-    pub(in crate::formats::files) externals: BTreeSet<String>,
+    pub(super) externals: BTreeSet<String>,
 }
 
 impl YaraItem {

@@ -17,8 +17,7 @@ use data_encoding::BASE64;
 use jiff::Timestamp;
 use unicode_normalization::UnicodeNormalization;
 
-use super::batch::EVENTS;
-use super::events::ObjectWriter;
+use super::batch::{EVENTS, ObjectWriter};
 use super::harmonization::{
     FEED, FieldType, HUB, HostRole, OBJECT, TAGS, TYPE, is_empty_or_placeholder, is_valid_intelmq_host_name,
     parse_integer,

@@ -12,8 +12,7 @@ use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, 
 use cresset_protocol::object::units::Units;
 use uuid::Uuid;
 
-use super::batch::{Batch, EVENTS, SKIPPED};
-use super::events::{check_event, read_feed_name, read_victim_country};
+use super::batch::{Batch, EVENTS, SKIPPED, check_event, read_feed_name, read_victim_country};
 use super::harmonization::{FieldType, HostRole, TAGS, is_empty_or_placeholder};
 use super::labels::{not_intelmq_error, read_event_labels};
 use super::schema::{INTELMQ_MEDIA_TYPE, NATIONAL, TARGET, parse_hash_type_from_key};
@@ -35,7 +34,7 @@ pub(super) struct EventLabeller<'b> {
     classes: BTreeMap<Marking, (Uuid, u32)>,
     /// The marking that applies to all units of a victim notification.
     notification: Option<Marking>,
-    pub(super) warnings: Vec<Warning>,
+    warnings: Vec<Warning>,
 }
 
 impl<'b> EventLabeller<'b> {

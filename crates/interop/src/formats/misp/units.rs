@@ -14,11 +14,10 @@ use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 
 use super::element_labels::{
-    EventIdentity, ForeignReason, ListContext, ReferencedLabels, read_member_labels, unit_kind,
+    AttackTargets, EventIdentity, ForeignReason, ListContext, ReferencedLabels, read_member_labels, unit_kind,
 };
 use super::labels::{self, is_empty_value, read_sharing_group, tag_name, uuid_at};
 use super::not_misp_error;
-use super::roles::AttackTargets;
 use super::schema::{CREATOR_EMAIL, MispFieldKind, MispModel};
 use crate::formats::format::{ParseError, Warning};
 use crate::values::json::{self, Kind, Value};

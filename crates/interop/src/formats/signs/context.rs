@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use super::vocabulary::ContextWord::{Fake, Lure, MailSubject, Medium, Says, Wording, Your};
-use super::vocabulary::{ContextWord, belongs_to_any_word_class, belongs_to_word_class};
-use super::words::{
-    has_address_or_hash, is_alphanumeric_or_non_ascii, normalise_accents_and_lookalikes, slice, split_words,
+use super::vocabulary::{
+    ContextWord, belongs_to_any_word_class, belongs_to_word_class, has_address_or_hash, is_alphanumeric_or_non_ascii,
+    normalise_accents_and_lookalikes, slice, split_words,
 };
 
 /// Bytes of context read on each side of a keyword.

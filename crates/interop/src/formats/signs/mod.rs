@@ -12,12 +12,10 @@ mod findings;
 mod labels;
 mod names;
 mod pass;
-mod stamps;
 #[cfg(test)]
 mod tests;
 mod text;
 mod vocabulary;
-mod words;
 
 use cresset_protocol::object::marking::{Pap, Tlp};
 

@@ -4,8 +4,10 @@ use cresset_protocol::object::marking::Tlp;
 
 use super::RestrictionSigns;
 use super::context::TermContext;
-use super::vocabulary::{ContextWord, HintKeyword, belongs_to_word_class, find_colour_at, find_keyword, find_term_at};
-use super::words::{is_alphanumeric_or_non_ascii, next_word, normalise_accents_and_lookalikes, slice, split_words};
+use super::vocabulary::{
+    ContextWord, HintKeyword, belongs_to_word_class, find_colour_at, find_keyword, find_term_at,
+    is_alphanumeric_or_non_ascii, next_word, normalise_accents_and_lookalikes, slice, split_words,
+};
 
 /// Longer texts are not names.
 const NAME_BYTES_MAX: usize = 200;

@@ -8,16 +8,15 @@ use aho_corasick::AhoCorasick;
 use cresset_protocol::object::cti::{Attribute, Unit};
 use cresset_protocol::object::marking::{Pap, Tlp};
 
+use super::RestrictionSigns;
 use super::context::{self, TermContext};
 use super::labels::{self, LEGEND_COLOURS_MIN, LabelMatch};
 use super::names::{FieldKind, colour, field_kind, find_signs_in_flag, find_signs_in_value};
 use super::vocabulary::ContextWord::{Conjunction, Document, Filler, Lead, This};
-use super::vocabulary::{HintKeyword, belongs_to_any_word_class, belongs_to_word_class, find_colour_at, find_term_at};
-use super::words::{
-    has_address_or_hash, is_alphanumeric_or_non_ascii, is_in_capitals, next_word, normalise_accents_and_lookalikes,
-    slice,
+use super::vocabulary::{
+    HintKeyword, belongs_to_any_word_class, belongs_to_word_class, find_colour_at, find_term_at, has_address_or_hash,
+    is_alphanumeric_or_non_ascii, is_in_capitals, next_word, normalise_accents_and_lookalikes, slice,
 };
-use super::{RestrictionSigns, stamps};
 use crate::values::fields::text;
 use crate::values::json::keys;
 use crate::values::labelling::StatedHandling;
@@ -85,7 +84,7 @@ pub(crate) fn find_signs_in_list_cell(text: &str) -> RestrictionSigns {
 }
 
 fn find_signs_in_cell(text: &str, is_in_list: bool) -> RestrictionSigns {
-    let alone = colour(text).filter(|colour| stamps::restricts_without_tlp_prefix(*colour, text.trim()));
+    let alone = colour(text).filter(|colour| labels::restricts_without_tlp_prefix(*colour, text.trim()));
     let mut all = alone.map(RestrictionSigns::from_stated_tlp).unwrap_or_default();
     report_restriction_hints(
         &normalise_accents_and_lookalikes(text),
@@ -252,7 +251,7 @@ fn interpret_restriction_keyword(
 fn read_bracketed_colour(text: &str, range: Range<usize>, options: ScanOptions) -> Option<RestrictionSigns> {
     let (colour, end) = find_colour_at(text, &range)?;
     let context = TermContext::new(text, range.start..end);
-    if !stamps::is_bracketed(context) || !stamps::restricts_without_tlp_prefix(colour, context.term) {
+    if !labels::is_bracketed(context) || !labels::restricts_without_tlp_prefix(colour, context.term) {
         return None;
     }
 
@@ -272,7 +271,7 @@ fn read_bracketed_colour(text: &str, range: Range<usize>, options: ScanOptions) 
 fn read_victim_mention(text: &str, range: Range<usize>) -> RestrictionSigns {
     let following = slice(text, range.end..text.floor_char_boundary(range.end + BELOW_BYTES_MAX));
     let below = following.lines().skip(1).find(|line| line.contains(is_alphanumeric_or_non_ascii)).unwrap_or_default();
-    let victim = stamps::introduces_victim(TermContext::new(text, range), below);
+    let victim = labels::introduces_victim(TermContext::new(text, range), below);
     RestrictionSigns { victim, ..RestrictionSigns::default() }
 }
 
@@ -284,7 +283,7 @@ fn read_restriction_unless_quoting_lure(
 ) -> Option<RestrictionSigns> {
     let context = TermContext::new(text, range.clone());
     let is_whole_text = text.len() <= range.len() + 2;
-    let signs = stamps::read_confidentiality_notice(term, context, is_whole_text, options.is_in_list)?;
+    let signs = labels::read_confidentiality_notice(term, context, is_whole_text, options.is_in_list)?;
 
     // A classification mark needs review even in a lure, which may be a stolen document.
     let is_field = context.before.len() + range.len() + context.after.len() == text.len();

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use cresset_protocol::object::marking::{Marking, Tlp};
 
-use super::lattice::restricting_tlp;
-use super::object_markings::Selector;
+use super::object_markings::{Selector, restricting_tlp};
 use super::validate::{is_observable, split_id};
 use crate::values::json::{Step, Value};
 

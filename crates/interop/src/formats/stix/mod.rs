@@ -3,50 +3,42 @@
 //! An object's markings come from `object_marking_refs` and the TLP tags in `labels`. A granular marking can only tighten them, for
 //! one property and its contents. A bundle is only a transport container and has no marking.
 
-mod definition;
 mod document;
 mod event;
 mod format;
 pub mod graph;
 mod inheritance;
 mod intake;
-mod lattice;
 mod links;
 mod marking_analysis;
 mod marking_definitions;
 mod object_analysis;
 mod object_markings;
-mod pattern;
 mod rebuild;
 mod references;
-mod schema;
-mod skipped;
-mod stated_pap;
-mod stored;
 mod units;
 mod validate;
 mod values;
 
-pub use self::definition::{SAYABLE, StixLabels, TlpVersion, is_well_known, write_labels};
-pub(crate) use self::definition::{render_tlp_definition, tlp_for_definition_id};
+pub use self::marking_definitions::{SAYABLE, StixLabels, TlpVersion, is_well_known, write_labels};
+pub(crate) use self::marking_definitions::{render_tlp_definition, tlp_for_definition_id};
 use super::format::ParseError;
 use crate::values::json::{self, Kind, Value};
 use crate::values::labelling::{MarkedDocument, MarkedElement, escape_for_display};
 use document::not_stix_error;
+pub use document::{StoredDependencies, StoredObject, answers_in, contains_object};
 pub use event::{
     BUNDLE_BEGINNING, BundleWriter, ConvertedResults, EventConverter, SharedStixObjects, convert_attributes,
     convert_objects,
 };
 pub use format::{STIX_MEDIA_TYPE, StixFormat};
 pub use intake::normalise_validated;
+pub use marking_analysis::markings_may_state_pap_amber;
 use marking_definitions::MarkingDefinitions;
 use object_markings::ObjectMarkings;
-pub use pattern::PatternLimit;
 pub(crate) use rebuild::{DefaultTlpMode, rebuild_and_visit_valid_objects};
-pub use stated_pap::markings_may_state_pap_amber;
-pub use stored::{StoredDependencies, StoredObject, answers_in, contains_object};
 pub(crate) use validate::is_observable;
-pub use validate::{InvalidStixObject, validate};
+pub use validate::{InvalidStixObject, PatternLimit, validate};
 
 /// Reads the labels of a bundle, a TAXII envelope, a list of objects or one object.
 ///

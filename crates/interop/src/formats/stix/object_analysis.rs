@@ -9,12 +9,12 @@ use cresset_protocol::limits::OBJECT_MARKINGS_MAX;
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Pap, Tlp};
 use jiff::Timestamp;
 
-use super::document::{StixDocument, not_stix_error, read_string_list};
-use super::lattice::{add_limits, merge_strictest, unrestricted_marking};
+use super::document::{OutsideObjects, StixDocument, not_stix_error, read_string_list};
 use super::links::{self, StixReference};
 use super::marking_definitions::MarkingDefinitions;
-use super::object_markings::{ObjectMarkings, Selector, Step, keep_only_restrictions};
-use super::stored::OutsideObjects;
+use super::object_markings::{
+    ObjectMarkings, Selector, Step, add_limits, keep_only_restrictions, merge_strictest, unrestricted_marking,
+};
 use super::validate::{is_essential_property, is_observable, read_timestamp, split_id};
 use super::values::iter_properties;
 use crate::formats::format::{ParseError, Warning};

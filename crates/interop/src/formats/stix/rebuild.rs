@@ -6,11 +6,9 @@ use cresset_protocol::object::cti::{PathStep, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 
-use super::definition::{build_statement_marking, tlp_for_definition_id, tlp_marking_ref};
 use super::document::{DocumentShape, OBJECTS, ObjectEditor, read_string_list};
-use super::lattice::add_limits;
-use super::marking_definitions::MarkingDefinitions;
-use super::object_markings::{self, Step};
+use super::marking_definitions::{MarkingDefinitions, build_statement_marking, tlp_for_definition_id, tlp_marking_ref};
+use super::object_markings::{self, Step, add_limits};
 use super::units::{CREATOR, REFERENCE};
 use super::validate::{InvalidStixObject, is_essential_property, is_observable, validate};
 use crate::formats::format::{Loss, RebuildError};
@@ -294,7 +292,7 @@ struct RedPapLabeller {
 
 impl RedPapLabeller {
     /// `None` if nothing in the view is PAP:RED.
-    pub(super) fn from_view(view: &VerifiedView) -> Result<Option<Self>, RebuildError> {
+    fn from_view(view: &VerifiedView) -> Result<Option<Self>, RebuildError> {
         if view.units().markings().all(|marking| marking.pap != Pap::Red) {
             return Ok(None);
         }

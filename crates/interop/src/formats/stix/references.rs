@@ -12,7 +12,7 @@ use cresset_protocol::object::units::Units;
 use jiff::Timestamp;
 
 use super::inheritance::VertexQueue;
-use super::lattice::{merge_strictest, unrestricted_marking};
+use super::object_markings::{merge_strictest, unrestricted_marking};
 use super::units::REFERENCE;
 use super::validate::UUID_CHARS;
 use crate::formats::format::ParseError;

@@ -9,13 +9,13 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 use cresset_protocol::object::units::Units;
 
 use super::document::{OBJECTS, StixDocument};
-use super::lattice::{merge_strictest, unrestricted_marking};
 use super::links::is_optional_reference;
 use super::marking_analysis::MarkingAnalysis;
 use super::object_analysis::{
     ObjectAnalysis, add_identifier_role_to_marking, combine_selected_part_limits, read_role_from_labels,
 };
 use super::object_markings;
+use super::object_markings::{merge_strictest, unrestricted_marking};
 use super::validate::{read_timestamp, split_id};
 use super::values::{self, StixValue, TOO_MANY_VALUES, VALUES_MAX};
 use crate::formats::format::ParseError;

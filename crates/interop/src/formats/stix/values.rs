@@ -4,8 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::pattern::{Comparison, Pattern};
-use super::validate::{is_observable, read_stix_pattern};
+use super::validate::{Comparison, Pattern, is_observable, read_stix_pattern};
 use crate::formats::format::ParseError;
 use crate::formats::indicator::RULE_TYPES;
 use crate::values::json::Value;

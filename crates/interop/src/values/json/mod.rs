@@ -5,7 +5,6 @@
 //!
 //! Each JSON format [`cut`]s its documents into units with its own rule, and [`rebuild`]s them from any subset of the units.
 
-mod document;
 mod parser;
 mod rebuild;
 mod units;
@@ -13,9 +12,10 @@ mod units;
 pub use self::parser::{Kind, LongArray, Value, bytes_parsed, marks, parse, parse_large, parse_sequence};
 pub(crate) use self::units::PathStepAllocator;
 pub use super::error::{JsonError, JsonErrorKind};
-pub use document::{DocumentBuilder, quote_json_string, write_key};
 pub(crate) use parser::{find_token_offset, is_unescaped, parse_record_sequence};
-pub use rebuild::{RebuiltMember, each_member, generalised_losses, rebuild};
+pub use rebuild::{
+    DocumentBuilder, RebuiltMember, each_member, generalised_losses, quote_json_string, rebuild, write_key,
+};
 pub use units::{DerivedUnit, Step, UnitSpec, cut, is_derived, keys};
 
 #[cfg(test)]

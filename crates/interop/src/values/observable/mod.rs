@@ -15,36 +15,28 @@
 //!
 //! Invisible characters and defanging are removed first (see `refang`).
 
-mod identifier;
 mod index;
-mod mailbox;
 mod name;
 mod plain;
 mod refang;
 #[cfg(test)]
 mod tests;
-mod text;
 mod tokens;
-mod unit;
-mod web;
 
 use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
 
 use ipnet::{IpNet, Ipv4Net};
 
-pub use self::identifier::{CveId, Digest};
 pub use self::index::{INDEX_KEY_BYTES, IndexKey, IndexKind, KeyRange, SearchValue};
-pub use mailbox::Mailbox;
-pub use name::{DomainName, Host};
+pub use self::name::{CveId, Digest};
+pub(crate) use index::parse_typed_value;
+pub use index::{of_typed_value, of_unit_in, of_value, readings, spellings, split_composite, values_in};
+pub use name::{DomainName, Host, Mailbox, WebAddress};
 pub use plain::{clean_and_refang, plain_value};
 pub(crate) use refang::{is_invisible, join_defanged_value, strip_surrounding_marks};
 pub use refang::{join_defanged, strip_quotes};
-pub use text::{in_text, mentioned_in};
-pub use tokens::{Token, TokenKind, is_file_extension, tokens};
-pub(crate) use unit::parse_typed_value;
-pub use unit::{of_typed_value, of_unit_in, of_value, readings, spellings, split_composite, values_in};
-pub use web::WebAddress;
+pub use tokens::{Token, TokenKind, in_text, is_file_extension, mentioned_in, tokens};
 
 /// Longer input is always treated as plain text.
 const RECOGNISED_BYTES_MAX: usize = 8 << 10;
@@ -203,9 +195,9 @@ fn parse_bare_observable(text: &str) -> Option<Observable> {
     let text = refang::refang(text);
     parse_address_or_network(&text)
         .or_else(|| Digest::read(&text).map(Observable::Digest))
-        .or_else(|| identifier::parse_fuzzy_hash(&text).map(Observable::FuzzyHash))
+        .or_else(|| name::parse_fuzzy_hash(&text).map(Observable::FuzzyHash))
         .or_else(|| CveId::read(&text).map(Observable::Vulnerability))
-        .or_else(|| identifier::parse_prefixed_asn(&text).map(Observable::AutonomousSystem))
+        .or_else(|| name::parse_prefixed_asn(&text).map(Observable::AutonomousSystem))
         .or_else(|| WebAddress::read(&text).map(Observable::Url))
         .or_else(|| Mailbox::read(&text).or_else(|| Mailbox::parse_percent_encoded(&text)).map(Observable::Mailbox))
         .or_else(|| name::parse_host_and_port(&text).map(|(host, port)| Observable::Service(host, port)))

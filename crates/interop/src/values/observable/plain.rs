@@ -1,8 +1,8 @@
 //! Values of attributes in the form that firewalls and sensors read.
 
+use super::index::{parse_as_misp_type, split_composite};
 use super::name::parse_host_and_port;
 use super::refang::{refang, strip_invisible_and_trim, try_strip_surrounding_marks};
-use super::unit::{parse_as_misp_type, split_composite};
 use super::{DomainName, Host, Observable, WebAddress};
 
 /// A value without defanging and padding, with addresses, names and digests in their canonical form. The parts of a composite value

@@ -1,23 +1,24 @@
 //! `cresset account`: manages the accounts of the HTTPS API and the console.
 
-mod assets;
 mod table;
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use cresset_api::client::ControlClient;
 use cresset_api::output::pluralise_count;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
+use cresset_constituents::commands::fetch_previews_and_print_registration;
 use cresset_gateway::accounts::{
-    AccountKind, AccountList, AccountOrganisation, AccountQuery, AccountRequest, AccountRole, AccountSummary, LastUse,
-    StixVersion,
+    AccountKind, AccountList, AccountOrganisation, AccountQuery, AccountRequest, AccountRole, AccountSummary,
+    AssetChange, AssetLists, AssetRequest, LastUse, OrganisationAssets, StixVersion,
 };
 use cresset_hub::text::{escape_untrusted, format_utc_time};
+use cresset_interop::assets::{ASSET_FILE_BYTES_MAX, read_file};
 
+use super::{AssetsQuery, CHANGE_ASSETS, SHOW_ASSETS};
 use crate::activity::commands::{AccountActivityArguments, show_account_activity};
 
-pub use self::assets::AssetsArguments;
 pub use self::table::{ExportArguments, ImportArguments};
 
 pub(crate) const EXAMPLES: &[&str] = &[
@@ -115,28 +116,28 @@ pub struct AccountAddArguments {
     pub(crate) kind: AccountKind,
     /// Name of its organisation.
     #[arg(long, value_name = "NAME")]
-    pub(crate) organisation: String,
+    organisation: String,
     /// The organisation's UUID in MISP [default: a new one].
     #[arg(long, value_name = "UUID")]
     organisation_uuid: Option<String>,
     /// Sector under NIS2, for example `energy`.
     #[arg(long)]
-    pub(crate) sector: Option<String>,
+    sector: Option<String>,
     /// Its organisation is a public body.
     #[arg(long)]
     public_body: bool,
     /// The constituent has a need to know, and may read TLP:AMBER.
     #[arg(long)]
-    pub(crate) need_to_know: bool,
+    need_to_know: bool,
     /// The person may read TLP:RED. Each such read is logged.
     #[arg(long)]
-    pub(crate) cleared: bool,
+    cleared: bool,
     /// Sharing groups whose content it may read, by name or id.
     #[arg(long, value_name = "GROUP,..", value_delimiter = ',')]
-    pub(crate) group: Vec<String>,
+    group: Vec<String>,
     /// Publish its events in this hub's name without review. Only for your own organisation.
     #[arg(long)]
-    pub(crate) publishes: bool,
+    publishes: bool,
     /// Let it submit events for an operator to publish or refuse (`cresset review contribution`).
     #[arg(long)]
     contributes: bool,
@@ -163,16 +164,16 @@ pub struct AccountAddArguments {
     time_zone: Option<String>,
     /// Its subject at the identity provider in [national.oidc], to log in with OIDC tokens.
     #[arg(long)]
-    pub(crate) subject: Option<String>,
+    subject: Option<String>,
     /// Make the key read-only.
     #[arg(long)]
-    pub(crate) read_only: bool,
+    read_only: bool,
     /// PEM client certificate that also authenticates this account.
     #[arg(long, value_name = "FILE")]
-    pub(crate) certificate: Option<PathBuf>,
+    certificate: Option<PathBuf>,
     /// Days until the key expires. For an officer, the default is 15 years.
     #[arg(long, default_value_t = 365, default_value_if("kind", "officer", "5479"))]
-    pub(crate) days: u64,
+    days: u64,
 }
 
 #[derive(Debug, Args)]
@@ -197,16 +198,16 @@ pub struct AccountListArguments {
 #[derive(Debug, Args)]
 pub struct AccountArguments {
     /// Name or id of the account.
-    pub(crate) account: String,
+    account: String,
 }
 
 #[derive(Clone, Debug, Args)]
 pub struct AccountRoleArguments {
     /// Name or id of the account.
-    pub(crate) account: String,
+    account: String,
     /// The role.
     #[arg(value_enum)]
-    pub(crate) role: AccountRole,
+    role: AccountRole,
 }
 
 /// Runs a `cresset account` subcommand against the running hub, and prints its result. Accounts are the people and
@@ -217,7 +218,7 @@ pub fn run_account_command(client: &ControlClient, command: &AccountCommand, out
     let (request, confirmation) = match command {
         AccountCommand::List(arguments) => return list_accounts(client, arguments, output),
         AccountCommand::Activity(arguments) => return show_account_activity(client, arguments, output),
-        AccountCommand::Assets(arguments) => return assets::show_or_change_assets(client, arguments, output),
+        AccountCommand::Assets(arguments) => return show_or_change_assets(client, arguments, output),
         AccountCommand::Import(arguments) => return table::import_accounts(client, arguments, output),
         AccountCommand::Export(arguments) => return table::export_accounts(client, arguments, output),
         AccountCommand::Add(arguments) => (build_add_request(arguments)?, "is added"),
@@ -415,4 +416,91 @@ fn format_rights(account: &AccountSummary) -> String {
     let zone = account.time_zone.as_ref().map(|zone| format!("; {zone}")).unwrap_or_default();
 
     format!("{tlp}{groups}{writes}{alerts}{administers}{assistant}{assets}{times}{stix}{language}{zone}")
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("entries").multiple(true).args(["network", "domain", "product", "file"])))]
+pub struct AssetsArguments {
+    /// Name or id of any account of the constituent.
+    account: String,
+    /// A network, an address, a range such as 198.51.100.10-198.51.100.20, or an autonomous system such as AS64500.
+    #[arg(long, value_name = "NETWORK,..", value_delimiter = ',')]
+    network: Vec<String>,
+    /// A domain, with its subdomains.
+    #[arg(long, value_name = "DOMAIN,..", value_delimiter = ',')]
+    domain: Vec<String>,
+    /// A CPE name, a package URL, or words such as "Fortinet FortiOS 7.2.4". Repeat it for several.
+    #[arg(long)]
+    product: Vec<String>,
+    /// A file with an asset on each line, or CSV with the columns networks, domains and products.
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Remove the given assets instead of adding them.
+    #[arg(long, requires = "entries", conflicts_with = "replace")]
+    remove: bool,
+    /// Keep only the given assets.
+    #[arg(long, requires = "entries")]
+    replace: bool,
+    /// Remove all assets. The organisation then sees no victims.
+    #[arg(long, conflicts_with_all = ["entries", "remove", "replace"])]
+    clear: bool,
+}
+
+/// Shows a constituent's assets, after changing them if the arguments ask for that.
+fn show_or_change_assets(client: &ControlClient, arguments: &AssetsArguments, output: Output) -> CommandResult {
+    let account = &arguments.account;
+    let assets = collect_assets(arguments)?;
+    let registered = if arguments.remove { Vec::new() } else { assets.products.clone() };
+
+    let answer: OrganisationAssets = match determine_requested_asset_change(arguments, &assets) {
+        Some(change) => {
+            client.call(CHANGE_ASSETS, &AssetRequest { order: change, account: account.clone(), assets })?
+        }
+        None => client.call(SHOW_ASSETS, &AssetsQuery { account: account.clone() })?,
+    };
+    fetch_previews_and_print_registration(client, output, &answer, render_assets(&answer), &registered)
+}
+
+/// Joins the assets on the command line with those in the file that it names.
+fn collect_assets(arguments: &AssetsArguments) -> Result<AssetLists, CommandError> {
+    let AssetsArguments { network, domain, product, file, .. } = arguments;
+    let mut assets = AssetLists { networks: network.clone(), domains: domain.clone(), products: product.clone() };
+    if let Some(path) = file {
+        let listed = read_file(files::read_file_or_stdin(path, ASSET_FILE_BYTES_MAX)?)
+            .map_err(|error| CommandError::input_error(path, error.to_string(), error.hint))?;
+        let listed = AssetLists::from_assets(Some(&listed));
+        assets.networks.extend(listed.networks);
+        assets.domains.extend(listed.domains);
+        assets.products.extend(listed.products);
+    }
+    Ok(assets)
+}
+
+/// Returns the change that the arguments ask for, or `None` if they only ask to see the assets.
+fn determine_requested_asset_change(arguments: &AssetsArguments, assets: &AssetLists) -> Option<AssetChange> {
+    if arguments.clear {
+        Some(AssetChange::Clear)
+    } else if arguments.remove {
+        Some(AssetChange::Remove)
+    } else if arguments.replace {
+        Some(AssetChange::Replace)
+    } else if arguments.file.is_some() || *assets != AssetLists::default() {
+        Some(AssetChange::Add)
+    } else {
+        None
+    }
+}
+
+fn render_assets(answer: &OrganisationAssets) -> String {
+    let mut table = Table::new(2);
+    answer.assets.entries().for_each(|(kind, _, text)| table.add_row([kind.name(), text]));
+    let count = answer.assets.entries().count();
+    let sees = match (answer.need_to_know, count) {
+        (false, _) => "This account sees no victims, because it has no need to know.",
+        (true, 0) => "This account sees no victims until you register its assets.",
+        (true, _) => "This account sees victim data only for these assets.",
+    };
+    let name = escape_untrusted(&answer.organisation);
+    let accounts = pluralise_count(answer.accounts, "account");
+    format!("{name} ({accounts}) has {}. {sees}\n{}", pluralise_count(count, "asset"), table.render())
 }

@@ -1,6 +1,5 @@
 //! The page of a value, a tag or a topic. That of an actor, malware, campaign or technique also has its names and its ATT&CK matrix.
 
-mod link;
 mod related;
 
 use askama::Template;
@@ -18,10 +17,9 @@ use cresset_ui::{
 };
 use tokio::time::Instant;
 
-use self::link::PivotLink;
+use self::related::PivotLink;
 use crate::error::AnalysisError;
-use crate::export::{ResultExportFormat, select_output_target};
-use crate::layer::{LayerRequest, build_attack_navigator_layer};
+use crate::export::{LayerRequest, ResultExportFormat, build_attack_navigator_layer, select_output_target};
 use crate::pages::indicators::{IndicatorFilter, IndicatorList, IndicatorTable};
 use crate::pages::navigation::SEARCH;
 use crate::profile::{

@@ -1,18 +1,18 @@
-//! The card of an object's page that draws the related objects. Horizontal positions are percentages, so that text keeps its size at
-//! every width.
+//! The links that lead on from a page: to a value or a topic, and in the card that draws an object's related objects.
+//! Horizontal positions are percentages, so that text keeps its size at every width.
 
 use std::cmp::Reverse;
 
 use askama::Template;
 use askama::filters::HtmlSafe;
 use cresset_hub::access::{AuthorisedView, Reader};
-use cresset_ui::text::format_timestamp;
+use cresset_interop::topic::TopicKind;
+use cresset_ui::text::{defang, format_timestamp};
 use cresset_ui::{Page, PageError, Viewer};
 
-use super::link::PivotLink;
 use crate::pages::navigation::SEARCH;
 use crate::related::{RelatedObject, RelatedObjects, find_objects_related_to_view};
-use crate::row::{Mention, ObjectRow};
+use crate::row::{Mention, ObjectRow, TAG_KIND};
 
 /// Maximum number of reasons shown in a table row.
 const REASONS_MAX: usize = 4;
@@ -72,10 +72,10 @@ struct RelatedGraph {
 }
 
 struct RelatedGraphNode {
-    pub(super) y: usize,
-    pub(super) class: &'static str,
+    y: usize,
+    class: &'static str,
     pub(super) label: String,
-    pub(super) full_label: String,
+    full_label: String,
     pub(super) url: String,
 }
 
@@ -90,10 +90,10 @@ struct ReportChart {
 }
 
 struct ReportChartPoint {
-    pub(super) x: String,
-    pub(super) y: usize,
-    pub(super) is_subject: bool,
-    pub(super) label: String,
+    x: String,
+    y: usize,
+    is_subject: bool,
+    label: String,
 }
 
 impl RelatedGraph {
@@ -218,4 +218,25 @@ fn format_time_axis_percentage(time: u64, first: u64, last: u64) -> String {
 
 fn truncate_label(text: &str, chars: usize) -> String {
     if text.chars().count() <= chars { text.to_owned() } else { text.chars().take(chars - 1).chain(['…']).collect() }
+}
+
+pub(super) struct PivotLink {
+    pub(super) url: String,
+    /// Defanged if it is a value.
+    pub(super) text: String,
+    pub(super) kind: String,
+    pub(super) is_value: bool,
+    pub(super) objects: usize,
+}
+
+impl PivotLink {
+    pub(super) fn new(page: &Page, Mention { kind, name, objects }: &Mention) -> Self {
+        let is_value = kind != TAG_KIND && TopicKind::named(kind).is_none();
+        let (url, text) = match kind.as_str() {
+            TAG_KIND => (page.tag_url(name), name.clone()),
+            _ if is_value => (page.value_url(name), defang(name)),
+            _ => (page.topic_url(kind, name), name.clone()),
+        };
+        Self { url, text, kind: kind.clone(), is_value, objects: *objects }
+    }
 }

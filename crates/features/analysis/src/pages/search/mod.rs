@@ -1,11 +1,9 @@
-//! The page that searches objects by words and filters, and leads to the checks of lists and logs.
+//! The page that searches objects by words and filters, saves searches, and leads to the checks of lists and logs.
 //!
-//! Search terms must stay out of URLs, histories and proxy logs. So a form is sent by POST, and redirected to an address that
-//! has it encrypted, or that names a stored copy.
+//! Search terms must stay out of URLs, histories and proxy logs. So a form is sent by POST, and redirected to an
+//! address that has it encrypted, or that names a stored copy.
 
-mod form;
 mod list;
-mod saved;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +16,7 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Reader, TimelineQuery};
+use cresset_hub::error::ServiceError;
 use cresset_interop::short_name;
 use cresset_interop::topic::Topic;
 use cresset_protocol::ids::UnixSeconds;
@@ -26,15 +25,14 @@ use cresset_provenance::StoreError;
 use cresset_ui::text::{format_number, humanise_format_name, list_sector_options, look_up_country_name};
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render_with_status};
 
-use self::form::{add_field_error, build_export_response, parse_export_format, parse_search_request, run_query};
+use self::list::{add_field_error, build_export_response, parse_export_format, parse_search_request, run_query};
+use super::navigation::SEARCH;
 use crate::error::AnalysisError;
 use crate::lookup::{LookupRequest, LookupTable, look_up_values};
-use crate::pages::navigation::SEARCH;
 use crate::pasted::find_typed_values;
 use crate::resolve::find_named_topics;
+use crate::saved::{SaveRequest, SavedSearch, SavedSearches};
 use crate::search::{HITS_MAX, SearchPage, SearchRequest, search};
-
-pub use self::saved::SavedSearchCards;
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -42,9 +40,9 @@ pub(crate) fn routes() -> Router {
         .route("/search/for/{token}", get(show_search))
         .route("/search/lists/{id}", get(list::show_stored_list))
         .route("/search/log", post(list::handle_upload).layer(DefaultBodyLimit::max(list::UPLOAD_BYTES_MAX)))
-        .route("/search/saved", post(saved::save_search))
-        .route("/search/saved/{id}/read", post(saved::mark_hits_read))
-        .route("/search/saved/{id}/delete", post(saved::delete_search))
+        .route("/search/saved", post(save_search))
+        .route("/search/saved/{id}/read", post(mark_hits_read))
+        .route("/search/saved/{id}/delete", post(delete_search))
         .layer(Extension(Arc::new(list::ExcerptCache::default())))
 }
 
@@ -266,4 +264,77 @@ fn sort_and_dedup_options(options: impl Iterator<Item = (String, String)>) -> Dr
 fn prepend_any_option(mut options: DropdownOptions) -> DropdownOptions {
     options.insert(0, (String::new(), "Any".to_owned()));
     options
+}
+
+const INBOX: &str = "/inbox#saved-searches";
+
+/// A person's saved searches and their new hits, as cards for the inbox. Empty if there are none.
+#[derive(Template)]
+#[template(path = "search/saved.html")]
+pub struct SavedSearchCards {
+    page: Page,
+    searches: Vec<SavedSearch>,
+}
+
+impl SavedSearchCards {
+    /// Runs the searches of the reader's account. Blocks.
+    pub fn new(context: &GatewayContext, reader: &Reader<'_>, page: &Page) -> Result<Self, PageError> {
+        Ok(Self { page: page.clone(), searches: SavedSearches::new(context).list_with_new_hits(reader)? })
+    }
+
+    /// Whether any search has a new hit.
+    pub fn has_new_hits(&self) -> bool {
+        self.searches.iter().any(|saved| !saved.new_hits.is_empty())
+    }
+}
+
+impl SavedSearch {
+    /// The fields with which the search page repeats it. The page takes values as a part of the text.
+    fn build_form_fields(&self) -> Vec<(&'static str, String)> {
+        let search = &self.search;
+        let values = search.values.iter().map(|value| format!(" \"{}\"", value.replace('"', " ")));
+        let mut fields =
+            vec![("text", search.text.clone() + &String::from_iter(values)), ("sort", "newest".to_owned())];
+        for (name, values) in [
+            ("topics", search.topics.as_slice()),
+            ("countries", search.countries.as_slice()),
+            ("sectors", search.sectors.as_slice()),
+            ("formats", search.formats.as_slice()),
+            ("tlp", search.tlp.as_slice()),
+            ("reported_since", search.reported_since.as_slice()),
+            ("reported_until", search.reported_until.as_slice()),
+        ] {
+            fields.extend(values.iter().map(|value| (name, value.clone())));
+        }
+        fields.extend(self.include_red.then(|| ("red", "yes".to_owned())));
+        fields
+    }
+}
+
+// These change only the person's own inbox, so they need no operator's rights.
+
+async fn save_search(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
+    let request = SaveRequest {
+        name: String::new(),
+        search: parse_search_request(&fields),
+        include_red: fields.has("red", "yes"),
+    };
+    let saved = SavedSearches::new(viewer.context());
+    viewer.read(move |reader| Ok(saved.save(reader, &request).map_err(ServiceError::from)?)).await?;
+    redirect_to(INBOX)
+}
+
+async fn mark_hits_read(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
+    let saved = SavedSearches::new(viewer.context());
+    let marking = viewer
+        .read(move |reader| Ok(saved.mark_read(reader, &id, fields.text("up_to")).map_err(ServiceError::from)?));
+    marking.await?.ok_or_else(PageError::not_found)?;
+    redirect_to("/inbox")
+}
+
+async fn delete_search(viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
+    let saved = SavedSearches::new(viewer.context());
+    let account = viewer.account.id;
+    viewer.run_blocking_for_page(move || Ok(saved.delete(&account, &id)?)).await?;
+    redirect_to(INBOX)
 }

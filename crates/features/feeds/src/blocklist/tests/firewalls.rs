@@ -27,7 +27,7 @@ async fn urls_without_a_scheme_are_merged_and_match_nothing_more() {
     assert_eq!(list.header("x-skipped-elements-count"), "4");
     assert_eq!(hub.get(&key, "/feeds/blocklist/suricata?scheme=false").await.status, StatusCode::BAD_REQUEST);
     assert_eq!(
-        crate::blocklist::filter::strip_scheme_and_credentials("http://bank.example@a.example/@b"),
+        crate::blocklist::list::strip_scheme_and_credentials("http://bank.example@a.example/@b"),
         "a.example/@b"
     );
 }

@@ -8,7 +8,7 @@ use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 
 use super::{GREEN, TEXT, attribute, event_of, uuid, withdraw};
-use crate::blocklist::growth::GROWTH_LIMIT_MIN;
+use crate::blocklist::loader::GROWTH_LIMIT_MIN;
 use crate::{BlockLists, FeedsGateway, GrowthAction};
 
 /// The limit that most tests set, so that their events are small.

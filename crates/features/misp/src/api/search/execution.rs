@@ -18,9 +18,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use serde_json::Value;
 
-use super::detection::DetectionResultFilter;
 use super::output_options::{self, ReturnFormat, SearchOutputOptions};
-use super::results::{self, PagePosition, RestSearchPage};
+use super::results::{self, DetectionResultFilter, PagePosition, RestSearchPage};
 use crate::api::error::{ApiError, Result};
 use crate::api::events::{response_write_error, write_event_json};
 use crate::api::state::ResponseWriter;

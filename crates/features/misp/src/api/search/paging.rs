@@ -16,10 +16,9 @@ use cresset_protocol::domain;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::Value;
 
-use super::detection::DetectionResultFilter;
 use super::execution::RestSearch;
 use super::output_options::ReturnFormat;
-use super::results::{self, RestSearchPage};
+use super::results::{self, DetectionResultFilter, RestSearchPage};
 use crate::api::error::{ApiError, Result};
 use crate::api::params::list_items;
 use crate::api::state::RESPONSE_BYTES_MAX;

@@ -1,25 +1,33 @@
 //! The page of results that a search asks for, filled with the matches in each portion (a subset of the elements) of an
-//! event.
+//! event, and filtered and scored by the hub's detection rules.
 
-use std::collections::{BTreeMap, HashSet};
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::BuildHasher;
 
+use cresset_hub::access::ObjectHandle;
+use cresset_hub::detection::{DetectionDecision, ExclusionReason, IndicatorAssessor, Use};
 use cresset_interop::indicator::Indicator;
-use cresset_interop::misp::served::{Fields, ServedEvent};
+use cresset_interop::misp::served::{Fields, ServedEvent, members_mut};
 use cresset_interop::misp::suricata::suricata_rules;
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::observable::{Observable, plain_value};
 use cresset_interop::stix::{ConvertedResults, SharedStixObjects, convert_attributes, convert_objects};
 use cresset_misp_events::{Page, RestSearchScope, SearchCriteria, SortKey};
 use cresset_protocol::ids::ObjectUuid;
+use cresset_provenance::StoreError;
 use data_encoding::HEXLOWER;
 use md5::{Digest, Md5};
 use serde_json::Value;
 
+use super::output_options;
 use super::output_options::{ReturnFormat, SearchOutputOptions};
-use super::zeek;
 use crate::api::params::list_items;
 use crate::api::state::RESPONSE_BYTES_MAX;
+use crate::reader::EventReader;
 
 /// Estimated memory overhead per result while it is buffered for sorting.
 const SORTED_OVERHEAD_BYTES: usize = 256;
@@ -201,7 +209,9 @@ fn render_attributes<'e>(
             render_value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)
         }),
         ReturnFormat::Suricata => render_each_match(matches, move |(_, attribute)| suricata_rules(fields, attribute)),
-        ReturnFormat::Zeek => render_each_match(matches, move |(_, attribute)| zeek::render_lines(fields, attribute)),
+        ReturnFormat::Zeek => {
+            render_each_match(matches, move |(_, attribute)| output_options::render_lines(fields, attribute))
+        }
         ReturnFormat::Cache => {
             render_each_match(matches, move |(_, attribute)| render_cache_line(fields, attribute, options))
         }
@@ -312,4 +322,126 @@ fn render_cache_line(event: &Fields, attribute: &Fields, options: &SearchOutputO
         return Some(hash + "\n");
     }
     Some(format!("{hash},{}\n", event.get("uuid")?.as_str()?))
+}
+
+/// Removes attributes that are unfit for detection from search results, and adds decay scores.
+pub(super) struct DetectionResultFilter<'a> {
+    reader: &'a EventReader<'a>,
+    detector: IndicatorAssessor<'a>,
+    criteria: &'a SearchCriteria,
+    options: &'a SearchOutputOptions,
+    feeds_detection: bool,
+}
+
+impl<'a> DetectionResultFilter<'a> {
+    /// Returns `None` if the search needs neither filtering nor scores.
+    pub(super) fn new(
+        reader: &'a EventReader<'a>,
+        criteria: &'a SearchCriteria,
+        form: &'a SearchOutputOptions,
+    ) -> Result<Option<Self>, StoreError> {
+        let has_minimum = form.decay.min_score.is_some_and(|score| score > 0);
+        let feeds_detection = form.format.is_for_detection() || criteria.asks_for_indicators() || has_minimum;
+        if !(feeds_detection || form.without_listed || form.decay.is_shown) {
+            return Ok(None);
+        }
+        let usage = if form.format == ReturnFormat::Text { Use::Block } else { Use::Detect };
+        let detector = reader.create_indicator_assessor(usage, form.decay.min_score)?;
+        let detector = if form.decay.is_shown { detector.with_scores() } else { detector };
+        Ok(Some(Self { reader, detector, criteria, options: form, feeds_detection }))
+    }
+
+    /// Whether it can remove attributes, and not only add scores.
+    pub(super) fn may_exclude(&self) -> bool {
+        self.feeds_detection || self.options.without_listed || self.options.decay.excludes_decayed
+    }
+
+    /// Filters and scores a portion of an event in place.
+    pub(super) fn filter_and_score(&self, portion: &mut ServedEvent) -> Result<(), StoreError> {
+        self.remove_excluded_and_add_scores(&self.assess_attributes(portion)?, portion);
+        Ok(())
+    }
+
+    /// Like [`Self::filter_and_score`], but clones the portion only if it changes.
+    pub(super) fn filter_and_score_cow<'e>(
+        &self,
+        mut portion: Cow<'e, ServedEvent>,
+    ) -> Result<Cow<'e, ServedEvent>, StoreError> {
+        let decisions = self.assess_attributes(&portion)?;
+        if decisions.values().any(|decision| self.should_add_scores() || self.is_excluded(decision)) {
+            self.remove_excluded_and_add_scores(&decisions, portion.to_mut());
+        }
+        Ok(portion)
+    }
+
+    /// Removes the excluded indicators, for attributes that were read without rendering their event.
+    pub(super) fn remove_excluded_indicators(
+        &self,
+        handle: &ObjectHandle,
+        found: &mut Vec<Indicator>,
+    ) -> Result<(), StoreError> {
+        let mut decisions = self.detector.assess_indicators(Some(handle), found)?.into_iter();
+        found.retain(|_| decisions.next().is_some_and(|decision| !self.is_excluded(&decision)));
+        Ok(())
+    }
+
+    fn remove_excluded_and_add_scores(
+        &self,
+        decisions: &HashMap<String, DetectionDecision>,
+        portion: &mut ServedEvent,
+    ) {
+        portion.retain(|element| !decisions.get(uuid_of(element)).is_some_and(|decision| self.is_excluded(decision)));
+        if self.should_add_scores() {
+            self.add_scores(portion.fields_mut(), decisions);
+        }
+    }
+
+    fn should_add_scores(&self) -> bool {
+        self.options.decay.is_shown && matches!(self.options.format, ReturnFormat::Json | ReturnFormat::Csv)
+    }
+
+    /// Decides, by attribute UUID, whether each candidate attribute is fit for detection.
+    fn assess_attributes(&self, portion: &ServedEvent) -> Result<HashMap<String, DetectionDecision>, StoreError> {
+        // Event and object results also include their non-matching attributes.
+        let is_whole = self.options.scope != RestSearchScope::Attributes;
+        let relevant = portion
+            .attributes()
+            .filter(|(object, attribute)| is_whole || self.criteria.accept_attribute(portion, *object, attribute));
+        let (uuids, indicators): (Vec<String>, Vec<Indicator>) = relevant
+            .filter_map(|(object, attribute)| {
+                Some((uuid_of(attribute).to_owned(), Indicator::of_misp_attribute(object, attribute)?))
+            })
+            .unzip();
+
+        if indicators.is_empty() {
+            return Ok(HashMap::new());
+        }
+        let handle = self.reader.find_visible_handle(portion.uuid())?;
+        Ok(uuids.into_iter().zip(self.detector.assess_indicators(handle.as_ref(), &indicators)?).collect())
+    }
+
+    fn is_excluded(&self, decision: &DetectionDecision) -> bool {
+        let is_unfit = match decision.exclusion {
+            // Attributes without `to_ids` are only in a result if the request asked for them, so keep them.
+            None | Some(ExclusionReason::NotForDetection) => false,
+            Some(ExclusionReason::Benign) => self.feeds_detection || self.options.without_listed,
+            Some(_) => self.feeds_detection,
+        };
+        is_unfit || (self.options.decay.excludes_decayed && self.options.decay.has_decayed(decision))
+    }
+
+    fn add_scores(&self, element: &mut Fields, decisions: &HashMap<String, DetectionDecision>) {
+        for object in members_mut(element, "Object") {
+            self.add_scores(object, decisions);
+        }
+        for attribute in members_mut(element, "Attribute") {
+            if let Some(decision) = decisions.get(uuid_of(attribute)) {
+                attribute.insert("decay_score".to_owned(), self.options.decay.score_to_json(decision));
+            }
+        }
+    }
+}
+
+fn uuid_of(element: &Fields) -> &str {
+    element.get("uuid").and_then(Value::as_str).unwrap_or_default()
 }

@@ -4,10 +4,10 @@ use super::{
     BY_KNOWN_FEED, ChoiceOrigin, Column, ColumnChoice, ColumnMeaning, DESTINATIONS, SCAN_HEADERS, SOURCES,
     most_cells_match, non_blank_cells,
 };
-use crate::file_intake::list::details::RowState;
+use crate::file_intake::list::attribute::RowState;
 use crate::file_intake::list::entry::ListValue;
 use crate::file_intake::list::hint::{self, TypeHint, has_any_word, has_word, split_words};
-use crate::file_intake::list::{category, cell, date, doubts, handling};
+use crate::file_intake::list::{cell, entry, labels};
 use crate::formats::intake::IntakeError;
 use crate::values::labelling::escape_for_display;
 
@@ -453,7 +453,7 @@ fn is_sinkhole_log(columns: &[Column]) -> bool {
 
 fn has_victim_category(columns: &[Column], sample: &[Vec<String>]) -> bool {
     let categories = columns.iter().enumerate().filter(|(_, column)| column.is_category);
-    categories.flat_map(|(index, _)| non_blank_cells(sample, index)).any(|cell| category::is_victim_category(cell))
+    categories.flat_map(|(index, _)| non_blank_cells(sample, index)).any(|cell| hint::is_victim_category(cell))
 }
 
 fn is_as_number(cell: &str) -> bool {
@@ -474,19 +474,19 @@ fn mark_category_columns(columns: &mut [Column], sample: &[Vec<String>]) {
         let is_unknown = column.decided_by == "unknown";
         if column.is_label_field {
             // A column called `Classification` can hold kinds of threat as well as labels.
-            column.is_category = handling::may_classify_threats(&column.words)
-                && non_blank_cells(sample, index).any(|cell| handling::names_threat_kind(cell));
+            column.is_category = labels::may_classify_threats(&column.words)
+                && non_blank_cells(sample, index).any(|cell| labels::names_threat_kind(cell));
         } else if !has_category && (is_unknown || column.meaning == ColumnMeaning::Type) {
             // A `source` or `feed` called "honeypot" says who saw the host.
             let is_origin = has_any_word(&column.words, "source feed origin sensor");
-            let is_category = if is_origin { category::is_victim_category } else { is_host_role };
+            let is_category = if is_origin { hint::is_victim_category } else { is_host_role };
             column.is_category = most_cells_match(sample, index, &is_category);
         }
     }
 }
 
 fn is_host_role(cell: &str) -> bool {
-    category::parse_host_role(cell).is_some() && !cell::has_only_values(cell)
+    hint::parse_host_role(cell).is_some() && !cell::has_only_values(cell)
 }
 
 /// Finds dates by their content, unless the table already has a column of dates.
@@ -500,7 +500,7 @@ fn mark_date_columns(columns: &mut [Column], sample: &[Vec<String>]) {
         // `Data` is the date in several languages.
         let is_undecided = column.decided_by == "unknown" || column.words == ["data"];
         let may_be_date = is_undecided && !has_any_word(&column.words, OTHER_DATES);
-        if may_be_date && most_cells_match(sample, index, &|cell| date::parse_non_numeric_time(cell).is_some()) {
+        if may_be_date && most_cells_match(sample, index, &|cell| cell::parse_non_numeric_time(cell).is_some()) {
             column.set_meaning(ColumnMeaning::Date, "content");
         }
     }
@@ -546,7 +546,7 @@ fn ignore_prefix_and_contact_columns(columns: &mut [Column], sample: &[Vec<Strin
             }
             ColumnMeaning::Values(TypeHint::Mailbox) if lists_networks && column.words == ["email"] => true,
             ColumnMeaning::Values(TypeHint::Mailbox) | ColumnMeaning::Ignore => {
-                !has_any_word(&column.words, SOURCES) && most_cells_match(sample, at, &doubts::is_abuse_contact)
+                !has_any_word(&column.words, SOURCES) && most_cells_match(sample, at, &entry::is_abuse_contact)
             }
             _ => false,
         };

@@ -3,23 +3,18 @@
 //! An undecodable file is an error. Inside a mail or archive it holds the list for review instead, as it may contain a label.
 
 mod document;
-mod hyperlinks;
 mod json_records;
-mod n6;
-mod openioc;
-mod pdf;
-mod stix1;
-mod thread;
 mod word;
 mod xml;
 
+use std::iter::Peekable;
+
 use minicbor::{Decode, Encode};
 
-pub(super) use document::DecodedFile;
-pub(crate) use document::ListFileKind;
-pub(crate) use json_records::{NO_RECORDS, may_be_json_records};
-
+use self::document::too_much_text_error;
+use self::word::LinkChecker;
 use super::cell::sanitise_and_shorten_name;
+use super::hint::has_word;
 use super::{LIST_BYTES_MAX, workbook};
 use crate::formats::extract::mail::{self, MimePartRole};
 use crate::formats::extract::{
@@ -28,8 +23,10 @@ use crate::formats::extract::{
 };
 use crate::formats::intake::{self, IntakeError, is_blank_or_json_or_xml};
 use crate::values::parser::ParserJob;
-use document::too_much_text_error;
-use hyperlinks::LinkChecker;
+
+pub(super) use self::document::DecodedFile;
+pub(crate) use self::document::ListFileKind;
+pub(crate) use self::json_records::{NO_RECORDS, may_be_json_records};
 
 /// Maximum number of attachments, messages and archive members in one file.
 const FILES_MAX: usize = 1_000;
@@ -43,8 +40,8 @@ const NAME_ENCODING: &str =
 
 /// Whether JSON or XML is n6, STIX 1 or OpenIOC.
 pub(crate) fn is_n6_stix1_or_openioc(text: &[u8]) -> bool {
-    n6::is_n6(text)
-        || xml::parse_root_name(text).is_some_and(|root| root == stix1::ROOT || openioc::ROOTS.contains(&&*root))
+    json_records::is_n6(text)
+        || xml::parse_root_name(text).is_some_and(|root| root == xml::ROOT || xml::ROOTS.contains(&&*root))
 }
 
 /// Decodes one file with all that is in it, within one set of limits.
@@ -178,8 +175,8 @@ impl Decoder {
     fn decode_text_file(&mut self, file: &[u8], declared: Option<CodePage>) -> Result<DecodedFile, IntakeError> {
         let text = self.convert_to_utf8(file, declared.or_else(|| CodePage::from_xml_declaration(file)))?;
 
-        if n6::is_n6(text.as_bytes()) {
-            return Ok(n6::convert_events_to_table(text.as_bytes())?.finish(&mut self.notes));
+        if json_records::is_n6(text.as_bytes()) {
+            return Ok(json_records::convert_events_to_table(text.as_bytes())?.finish(&mut self.notes));
         }
         if may_be_json_records(text.as_bytes()) {
             return json_records::convert_records_to_tables(text.as_bytes(), self.depth > 0, &mut self.notes);
@@ -195,10 +192,10 @@ impl Decoder {
     /// Decodes a STIX 1 package or an OpenIOC document.
     fn decode_xml_records(&mut self, text: &str) -> Result<DecodedFile, IntakeError> {
         let root = xml::parse(text)?;
-        if root.name == stix1::ROOT {
-            return Ok(stix1::convert_package_to_table(&root, &mut self.holds)?.finish(&mut self.notes));
+        if root.name == xml::ROOT {
+            return Ok(xml::convert_package_to_table(&root, &mut self.holds)?.finish(&mut self.notes));
         }
-        Ok(openioc::convert_terms_to_table(&root)?.finish(&mut self.notes))
+        Ok(xml::convert_terms_to_table(&root)?.finish(&mut self.notes))
     }
 
     /// Decodes HTML or plain lines. Refuses JSON and XML inside a mail or an archive.
@@ -312,12 +309,12 @@ impl Decoder {
     }
 
     fn decode_pdf(&mut self, file: &[u8]) -> Result<DecodedFile, IntakeError> {
-        if !pdf::has_eof_marker(file) {
+        if !word::has_eof_marker(file) {
             return Err(IntakeError::unreadable_error("PDF document", ExtractionError::Damaged));
         }
         let content = self.extract_text("PDF document", file)?;
-        let text = pdf::join_wrapped_values_and_sentences(&content.body.join("\n"));
-        self.holds.extend(pdf::find_misaligned_row(&text).map(|row| {
+        let text = word::join_wrapped_values_and_sentences(&content.body.join("\n"));
+        self.holds.extend(word::find_misaligned_row(&text).map(|row| {
             let row = sanitise_and_shorten_name(&row.replace('\t', " "));
             format!("a table of the PDF names victims or labels, and the columns of `{row}` are unclear")
         }));
@@ -416,7 +413,7 @@ impl Decoder {
 
     /// Adds the sender's own text to a mail, and each message that it quotes as a nested file.
     fn add_body_and_quoted_messages(&mut self, document: &mut DecodedFile, body: &str) -> Result<(), IntakeError> {
-        for (number, message) in thread::split_messages(body).enumerate() {
+        for (number, message) in split_messages(body).enumerate() {
             document.metadata.extend(message.headers);
             if number == 0 {
                 document.add_visible_sheet("body", message.text);
@@ -440,4 +437,87 @@ fn normalise_line_ends(text: &str) -> String {
 
 fn is_binary(bytes: &[u8]) -> bool {
     bytes.contains(&0) || extract::decode_text(bytes) == Err(ExtractionError::Binary)
+}
+
+/// The headers of a quoted message, as mail programs translate them.
+const FROM: &str = "from von de da van od fra från lähettäjä saatja nuo no feladó šalje от από";
+const SUBJECT: &str = "subject betreff objet asunto assunto oggetto onderwerp temat předmět predmet zadeva emne ämne aihe teema \
+                       tema tēma tárgy subiect относно тема θέμα";
+const OTHERS: &str = "to cc bcc reply-to sender date sent an kopie gesendet datum à pour envoyé para enviado fecha a inviato data \
+                      aan verzonden do dw wysłano komu odesláno til sendt till skickat vastaanottaja lähetetty címzett до προς";
+
+#[derive(Default)]
+struct ThreadMessage {
+    subject: String,
+    headers: Vec<TextFragment>,
+    text: String,
+}
+
+impl ThreadMessage {
+    fn add_header(&mut self, line: &str) {
+        let (name, value) = parse_header(line).unwrap_or((String::new(), line));
+        if has_word(SUBJECT, &name) {
+            value.clone_into(&mut self.subject);
+            // Also scan the subject as prose, where a label can only tighten the marking.
+            self.headers.push(TextFragment { place: TextLocation::Comment, text: value.to_owned() });
+        }
+        self.headers.push(TextFragment::property("quoted header", value));
+    }
+}
+
+/// The sender's own text, and then each quoted message.
+fn split_messages(body: &str) -> impl Iterator<Item = ThreadMessage> {
+    let mut lines = body.lines().map(strip_quote_marks).peekable();
+    let mut next = Some(ThreadMessage::default());
+
+    std::iter::from_fn(move || {
+        let mut message = next.take()?;
+        while let Some(line) = lines.next() {
+            if begins_quoted_message(line, lines.peek().copied()) {
+                next = Some(read_quoted_headers(line, &mut lines));
+                break;
+            }
+            message.text.extend([line, "\n"]);
+        }
+        Some(message)
+    })
+}
+
+/// A quoted message begins with two headers in a row, or with a line such as "On …, X wrote:".
+fn begins_quoted_message(line: &str, next_line: Option<&str>) -> bool {
+    let is_first_header = parse_header(line).is_some_and(|(name, _)| !has_word(OTHERS, &name));
+    (is_first_header && next_line.and_then(parse_header).is_some()) || is_quote_attribution_line(line)
+}
+
+/// Begins a message with the headers in `first` and the lines after it.
+fn read_quoted_headers<'t>(first: &'t str, lines: &mut Peekable<impl Iterator<Item = &'t str>>) -> ThreadMessage {
+    let mut quoted = ThreadMessage::default();
+    let mut header_line = Some(first);
+    while let Some(current) = header_line {
+        quoted.add_header(current);
+        let is_wrapped = current.trim_end().ends_with([',', ';', '<']);
+        header_line = lines.next_if(|line| parse_header(line).is_some() || (is_wrapped && line.contains('@')));
+    }
+    quoted
+}
+
+fn strip_quote_marks(line: &str) -> &str {
+    if line.starts_with('>') { line.trim_start_matches(['>', ' ']) } else { line }
+}
+
+/// Parses a header into its lower-case name and value. A defanged sender is a reported indicator, so it stays in the text.
+fn parse_header(line: &str) -> Option<(String, &str)> {
+    let (name, value) = line.split_once(':')?;
+    let name = name.trim().trim_matches('*').to_lowercase();
+    let is_defanged = ["[.]", "[@]", "[at]"].iter().any(|mark| value.contains(mark));
+    let is_known = has_word(FROM, &name) && !is_defanged || has_word(SUBJECT, &name) || has_word(OTHERS, &name);
+    (is_known && !name.is_empty()).then(|| (name, value.trim_start_matches('*').trim()))
+}
+
+/// `On 3 May 2026 at 10:15, Duty Officer wrote:`, or the same with an address in any language.
+fn is_quote_attribution_line(line: &str) -> bool {
+    let line = line.trim_end();
+    let names_author = line.contains('<') && line.contains('@')
+        || ["wrote", "schrieb", "a écrit"].iter().any(|verb| line.contains(verb));
+    line.ends_with(':') && names_author && line.contains(|c: char| c.is_ascii_digit())
 }

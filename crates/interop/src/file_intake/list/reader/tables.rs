@@ -16,7 +16,7 @@ use crate::file_intake::list::record::{Record, Separator};
 use crate::file_intake::list::report::{LineOutcome, NoteKind};
 use crate::file_intake::list::row_reader::TableRow;
 use crate::file_intake::list::table::{Header, Table};
-use crate::file_intake::list::{category, cell, edition, prose, syntax};
+use crate::file_intake::list::{cell, known, prose, syntax};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::labelling::escape_for_display;
@@ -281,7 +281,7 @@ impl ListReader<'_> {
     pub(super) fn end_table(&mut self) {
         let Some(table) = self.table.take().filter(|table| table.filled.contains(&true)) else { return };
         if let Some(header) = &mut self.event.feed {
-            edition::record_columns(header, &table.columns, table.is_abuse_report);
+            known::record_columns(header, &table.columns, table.is_abuse_report);
         }
         for (at, (column, is_filled)) in table.columns.iter().zip(&table.filled).enumerate() {
             if *is_filled || !column.header.is_empty() && column.decided_by != "unknown" {
@@ -370,9 +370,8 @@ impl ListReader<'_> {
         if parsed.row.distribution.is_some() {
             signs.suspected = Some(Tlp::Red);
         }
-        let describes_victims = |cell: &String| {
-            hint::mentions_victim_machines(&hint::split_words(cell)) || category::is_victim_category(cell)
-        };
+        let describes_victims =
+            |cell: &String| hint::mentions_victim_machines(&hint::split_words(cell)) || hint::is_victim_category(cell);
         if signs::names_victim(cursor.line.trim()) || parsed.unread.is_none() && cells.iter().any(describes_victims) {
             self.section.begin_victim_section();
         }

@@ -40,7 +40,7 @@ def networks(values: set[str]) -> list[str]:
 
 
 def sections(folder: Path) -> dict[str, list[str]]:
-    """The lines of each section; `builtin.rs` gives the sections their meaning."""
+    """The lines of each section; `lists.rs` gives the sections their meaning."""
     lots = entries(folder, "lots-project")
     sites = names(entries(folder, *TOP_SITES))
     hosts = names(entries(folder, *TOP_HOSTS) | lots)

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 
 use super::report::LocatedValue;
-use super::{ValidationReport, syntax};
+use super::{ValidationReport, shape};
 
 /// Maximum number of product IDs that a document's groups may expand to. The cost is statements times group size.
 const EXPANSIONS_MAX: usize = 1 << 24;
@@ -250,7 +250,7 @@ fn check_package_urls(helper: &LocatedValue<'_>, report: &mut ValidationReport) 
     let purls = [helper.find_all("purl"), helper.find_all("purls/*")].concat();
     let first = purls.first().map(strip_purl_qualifiers);
     for purl in &purls {
-        report.add_violation_unless(syntax::is_complete_purl(&purl.text()), "6.1.13", purl, "invalid package URL");
+        report.add_violation_unless(shape::is_complete_purl(&purl.text()), "6.1.13", purl, "invalid package URL");
         let is_same = Some(strip_purl_qualifiers(purl)) == first;
         report.add_violation_unless(
             is_same,

@@ -63,7 +63,7 @@ impl ValidationReport {
 #[derive(Clone)]
 pub(super) struct LocatedValue<'a> {
     pub(super) value: &'a Value<'a>,
-    pub(super) pointer: String,
+    pointer: String,
 }
 
 impl<'a> LocatedValue<'a> {

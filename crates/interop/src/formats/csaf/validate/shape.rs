@@ -1,10 +1,15 @@
-//! Checks the structure of a document, following section 3 of CSAF 2.0 and of the CSAF 2.1 draft.
+//! Checks the structure of a document and the syntax of its strings, following section 3 of CSAF 2.0 and of the CSAF
+//! 2.1 draft.
 
 use std::collections::HashSet;
+use std::sync::LazyLock;
+
+use jiff::Timestamp;
+use regex::Regex;
 
 use self::SchemaShape::{AnyObject, Boolean, Branch, Changed, List, Matching, Object, OneOf, Set, Test, Text};
+use super::ValidationReport;
 use super::report::LocatedValue;
-use super::{ValidationReport, syntax};
 use crate::formats::csaf::CsafVersion;
 use crate::values::json::Kind;
 
@@ -35,9 +40,9 @@ pub(super) enum SchemaShape {
 
 #[derive(Clone, Copy)]
 pub(super) struct SchemaField {
-    pub(super) name: &'static str,
-    pub(super) shape: SchemaShape,
-    pub(super) is_required: bool,
+    name: &'static str,
+    shape: SchemaShape,
+    is_required: bool,
     only_in: Option<CsafVersion>,
 }
 
@@ -45,7 +50,7 @@ const fn optional(name: &'static str, shape: SchemaShape) -> SchemaField {
     SchemaField { name, shape, is_required: false, only_in: None }
 }
 
-pub(super) const fn required(name: &'static str, shape: SchemaShape) -> SchemaField {
+const fn required(name: &'static str, shape: SchemaShape) -> SchemaField {
     SchemaField { name, shape, is_required: true, only_in: None }
 }
 
@@ -190,13 +195,13 @@ fn check_object(
     }
 }
 
-const URI: SchemaShape = Matching(syntax::is_uri, "a URI");
+const URI: SchemaShape = Matching(is_uri, "a URI");
 const TIME: SchemaShape = Changed(
-    &Matching(syntax::is_time, "a time such as 2027-01-15T09:00:00Z"),
-    &Test("6.1.37", &Matching(syntax::is_csaf_2_1_timestamp, "a time such as 2027-01-15T09:00:00Z")),
+    &Matching(is_time, "a time such as 2027-01-15T09:00:00Z"),
+    &Test("6.1.37", &Matching(is_csaf_2_1_timestamp, "a time such as 2027-01-15T09:00:00Z")),
 );
-const VERSION: SchemaShape = Matching(syntax::is_version, "an integer or a semantic version, as a string");
-const LANGUAGE: SchemaShape = Matching(syntax::is_language_tag, "a language tag");
+const VERSION: SchemaShape = Matching(is_version, "an integer or a semantic version, as a string");
+const LANGUAGE: SchemaShape = Matching(is_language_tag, "a language tag");
 const TEXTS: SchemaShape = List(&Text);
 const DISTINCT_TEXTS: SchemaShape = Set(1, &Text);
 const PRODUCT_IDS: SchemaField = optional("product_ids", DISTINCT_TEXTS);
@@ -231,7 +236,7 @@ const TLP: SchemaShape = Object(0, &[
     optional("url", URI),
 ]);
 const SHARING_GROUP: SchemaShape =
-    Object(0, &[required("id", Matching(syntax::is_group_id, "a UUID in lower case")), optional("name", Text)]);
+    Object(0, &[required("id", Matching(is_group_id, "a UUID in lower case")), optional("name", Text)]);
 #[rustfmt::skip]
 const DISTRIBUTION: SchemaShape = Object(1, &[
     optional("sharing_group", SHARING_GROUP).only_in_2_1(), optional("text", Text),
@@ -253,13 +258,12 @@ const REVISION: SchemaShape = Object(0, &[
 #[rustfmt::skip]
 const TRACKING: SchemaShape = Object(0, &[
     optional("aliases", DISTINCT_TEXTS), required("current_release_date", TIME), optional("generator", GENERATOR),
-    required("id", Matching(syntax::is_trimmed, "one line without spaces around it")),
+    required("id", Matching(is_trimmed, "one line without spaces around it")),
     required("initial_release_date", TIME), required("revision_history", List(&REVISION)),
     required("status", OneOf("draft final interim")), required("version", VERSION),
 ]);
 const SEVERITY: SchemaShape = Object(0, &[optional("namespace", URI), required("text", Text)]);
-const NAME: SchemaShape =
-    Matching(syntax::is_category, "a name that neither starts nor ends with a space, `-`, `_` or `.`");
+const NAME: SchemaShape = Matching(is_category, "a name that neither starts nor ends with a space, `-`, `_` or `.`");
 #[rustfmt::skip]
 const DOCUMENT: SchemaShape = Object(0, &[
     optional("acknowledgments", List(&ACKNOWLEDGMENT)), optional("aggregate_severity", SEVERITY),
@@ -272,19 +276,19 @@ const DOCUMENT: SchemaShape = Object(0, &[
 
 #[rustfmt::skip]
 const FILE_HASH: SchemaShape = Object(0, &[
-    required("algorithm", Changed(&Text, &Matching(syntax::is_algorithm, "a name in lower case"))),
-    required("value", Matching(syntax::is_digest, "32 or more hexadecimal digits")).only_in_2_0(),
-    required("value", Matching(syntax::is_lower_digest, "32 or more hexadecimal digits in lower case")).only_in_2_1(),
+    required("algorithm", Changed(&Text, &Matching(is_algorithm, "a name in lower case"))),
+    required("value", Matching(is_digest, "32 or more hexadecimal digits")).only_in_2_0(),
+    required("value", Matching(is_lower_digest, "32 or more hexadecimal digits in lower case")).only_in_2_1(),
 ]);
 const HASHES: SchemaShape =
     Object(0, &[required("file_hashes", Changed(&List(&FILE_HASH), &Set(1, &FILE_HASH))), required("filename", Text)]);
 const GENERIC_URI: SchemaShape = Object(0, &[required("namespace", URI), required("uri", URI)]);
 #[rustfmt::skip]
 const HELPER: SchemaShape = Object(1, &[
-    optional("cpe", Changed(&Matching(syntax::is_csaf_2_0_cpe, "a CPE"), &Matching(syntax::is_csaf_2_1_cpe, "a CPE"))),
+    optional("cpe", Changed(&Matching(is_csaf_2_0_cpe, "a CPE"), &Matching(is_csaf_2_1_cpe, "a CPE"))),
     optional("hashes", Changed(&List(&HASHES), &Set(1, &HASHES))), optional("model_numbers", DISTINCT_TEXTS),
-    optional("purl", Matching(syntax::is_purl, "a package URL")).only_in_2_0(),
-    optional("purls", Set(1, &Matching(syntax::is_lower_purl, "a package URL"))).only_in_2_1(),
+    optional("purl", Matching(is_purl, "a package URL")).only_in_2_0(),
+    optional("purls", Set(1, &Matching(is_lower_purl, "a package URL"))).only_in_2_1(),
     optional("sbom_urls", Changed(&List(&URI), &Set(1, &URI))), optional("serial_numbers", DISTINCT_TEXTS),
     optional("skus", Changed(&TEXTS, &DISTINCT_TEXTS)),
     optional("x_generic_uris", Changed(&List(&GENERIC_URI), &Set(1, &GENERIC_URI))),
@@ -328,8 +332,8 @@ const PRODUCT_TREE: SchemaShape = Object(1, &[
 
 #[rustfmt::skip]
 const CWE: SchemaShape = Object(0, &[
-    required("id", Matching(syntax::is_cwe, "an ID such as CWE-79")), required("name", Changed(&Text, &NAME)),
-    required("version", Matching(syntax::is_cwe_version, "a version such as 4.16")).only_in_2_1(),
+    required("id", Matching(is_cwe, "an ID such as CWE-79")), required("name", Changed(&Text, &NAME)),
+    required("version", Matching(is_cwe_version, "a version such as 4.16")).only_in_2_1(),
 ]);
 const EXPLOITATION: SchemaShape =
     Object(3, &[required("date", TIME), required("exploitation_date", TIME), GROUP_IDS, PRODUCT_IDS]);
@@ -349,7 +353,7 @@ const INVOLVEMENT: SchemaShape = Object(0, &[
     required("party", OneOf("coordinator discoverer other user vendor")),
     required("status", OneOf("completed contact_attempted disputed in_progress not_contacted open")),
 ]);
-const PROBABILITY: SchemaShape = Matching(syntax::is_probability, "a decimal from 0.0 to 1.0, as a string");
+const PROBABILITY: SchemaShape = Matching(is_probability, "a decimal from 0.0 to 1.0, as a string");
 const EPSS: SchemaShape = Object(
     0,
     &[required("percentile", PROBABILITY), required("probability", PROBABILITY), required("timestamp", TIME)],
@@ -405,7 +409,7 @@ const THREAT: SchemaShape = Object(0, &[
 #[rustfmt::skip]
 const VULNERABILITY: SchemaShape = Object(1, &[
     optional("acknowledgments", List(&ACKNOWLEDGMENT)),
-    optional("cve", Matching(syntax::is_cve, "an ID such as CVE-2026-12345")),
+    optional("cve", Matching(is_cve, "an ID such as CVE-2026-12345")),
     optional("cwe", CWE).only_in_2_0(), optional("cwes", Set(1, &CWE)).only_in_2_1(),
     optional("disclosure_date", TIME).only_in_2_1(), optional("discovery_date", TIME),
     optional("first_known_exploitation_dates", Set(1, &EXPLOITATION)).only_in_2_1(), optional("flags", Set(1, &FLAG)),
@@ -421,3 +425,159 @@ pub(super) const ROOT: SchemaShape = Object(0, &[
     required("$schema", OneOf(crate::formats::csaf::CsafVersion::V2_1.schema_url())).only_in_2_1(), required("document", DOCUMENT),
     optional("product_tree", PRODUCT_TREE), optional("vulnerabilities", List(&VULNERABILITY)), EXTENSIONS,
 ]);
+
+/// Defines a function that says whether a whole text matches a pattern.
+macro_rules! pattern {
+    ($name:ident, $pattern:expr) => {
+        fn $name(text: &str) -> bool {
+            static PATTERN: LazyLock<Regex> =
+                LazyLock::new(|| Regex::new(concat!("^(?:", $pattern, ")$")).expect("the pattern is a constant"));
+            PATTERN.is_match(text)
+        }
+    };
+}
+
+pattern!(is_uri, r"[A-Za-z][A-Za-z0-9+.-]*:(?:[A-Za-z0-9._~:/?#\[\]@!$&'()*+,;=-]|%[0-9A-Fa-f]{2})*");
+pattern!(is_trimmed, r"\S(?:.*\S)?");
+pattern!(is_category, r"[^\s_.-](?:.*[^\s_.-])?");
+pattern!(is_cve, "CVE-[0-9]{4}-[0-9]{4,}");
+pattern!(is_cwe, "CWE-[1-9][0-9]{0,5}");
+pattern!(is_cwe_version, r"[1-9][0-9]*\.(?:0|[1-9][0-9]*)(?:\.[0-9]+)?");
+pattern!(is_digest, "[0-9a-fA-F]{32,}");
+pattern!(is_lower_digest, "[0-9a-f]{32,}");
+pattern!(is_algorithm, "[0-9a-z][0-9a-z-]*");
+pattern!(is_probability, r"0\.[0-9]+|1\.0+");
+pattern!(is_integer, "0|[1-9][0-9]*");
+pattern!(
+    is_group_id,
+    "[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}|0{8}(?:-0{4}){3}-0{12}|f{8}(?:-f{4}){3}-f{12}"
+);
+pattern!(is_purl, r"pkg:[A-Za-z.+-][A-Za-z0-9.+-]*/.+");
+pattern!(is_lower_purl, r"pkg:[a-z][a-z0-9.-]*/.+");
+pattern!(
+    is_rfc_3339,
+    r"[0-9]{4}-[0-9]{2}-[0-9]{2}[Tt ][0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]+)?(?:[Zz]|[+-](?:[01][0-9]|2[0-3]):[0-5][0-9])"
+);
+pattern!(is_cpe_uri, "c[pP][eE]:/[AHOaho]?(?::[A-Za-z0-9._~%-]*){0,6}");
+pattern!(has_cpe_parts, cpe_2_3!());
+pattern!(starts_with_cpe_parts, concat!(cpe_2_3!(), ".*"));
+pattern!(is_licence_id, r"[A-Za-z0-9.-]+\+?");
+
+/// A formatted string of CPE 2.3: part, five components, language, four components.
+macro_rules! cpe_2_3 {
+    () => {
+        concat!(
+            r"cpe:2\.3:[aho*-]",
+            cpe_component!(),
+            r"{5}:(?:[a-zA-Z]{2,3}(?:-(?:[a-zA-Z]{2}|[0-9]{3}))?|[*-])",
+            cpe_component!(),
+            "{4}"
+        )
+    };
+}
+macro_rules! cpe_component {
+    () => {
+        r"(?::(?:(?:\?*|\*)(?:[a-zA-Z0-9._-]|\\[[:punct:]])+(?:\?*|\*)|[*-]))"
+    };
+}
+use {cpe_2_3, cpe_component};
+
+/// Accepts trailing text after a CPE 2.3 name, as the CSAF 2.0 schema does. Published advisories rely on that.
+fn is_csaf_2_0_cpe(text: &str) -> bool {
+    starts_with_cpe_parts(text) || is_cpe_uri(text)
+}
+
+fn is_csaf_2_1_cpe(text: &str) -> bool {
+    has_cpe_parts(text) || is_cpe_uri(text)
+}
+
+fn is_version(text: &str) -> bool {
+    is_integer(text) || semver::Version::parse(text).is_ok()
+}
+
+fn is_language_tag(text: &str) -> bool {
+    language_tags::LanguageTag::parse(text).is_ok()
+}
+
+pub(in crate::formats::csaf) fn parse_timestamp(text: &str) -> Option<Timestamp> {
+    /// The length of `2026-01-01T00:00:00.` plus nine digits. Precision beyond nanoseconds is dropped.
+    const PRECISE_BYTES: usize = 29;
+
+    if !is_rfc_3339(text) {
+        return None;
+    }
+
+    let offset = text.rfind(['Z', 'z', '+', '-'])?;
+    format!("{}{}", text.get(..offset.min(PRECISE_BYTES))?, text.get(offset..)?).parse().ok()
+}
+
+fn is_time(text: &str) -> bool {
+    parse_timestamp(text).is_some()
+}
+
+/// CSAF 2.1 demands capital `T` and `Z`, and forbids leap seconds.
+fn is_csaf_2_1_timestamp(text: &str) -> bool {
+    is_time(text) && !text.contains(['t', 'z', ' ']) && text.get(17..19) != Some("60")
+}
+
+/// Whether a package URL has a name, and well-formed qualifiers.
+pub(super) fn is_complete_purl(text: &str) -> bool {
+    let text = text.split('#').next().unwrap_or_default();
+    let (path, qualifiers) = text.split_once('?').unwrap_or((text, ""));
+    let (kind, rest) = path.trim_start_matches("pkg:").split_once('/').unwrap_or_default();
+    let (namespace, name) = rest.rsplit_once('/').unwrap_or(("", rest));
+
+    let is_key = |key: &str| {
+        key.starts_with(|c: char| !c.is_ascii_digit())
+            && key.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c))
+    };
+    let mut qualifiers = qualifiers.split('&').filter(|pair| !pair.is_empty());
+    name.starts_with(|c| c != '@')
+        && (kind != "maven" || !namespace.is_empty())
+        && (kind != "oci" || namespace.is_empty())
+        && qualifiers.all(|pair| pair.split_once('=').is_some_and(|(key, _)| is_key(key)))
+}
+
+fn is_licence_id_or_reference(word: &str) -> bool {
+    let is_reference = word.to_ascii_lowercase().starts_with("licenseref-");
+    is_licence_id(word) && (!is_reference || word.starts_with("LicenseRef-") && !word.ends_with('+'))
+}
+
+/// The last token that was read from a licence expression.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LicenceToken {
+    /// `AND`, `OR`, `(` or the start of the text, after which an operand must follow.
+    Operator,
+    /// A licence, which may get an exception.
+    Licence,
+    /// An exception or `)`.
+    OperandEnd,
+}
+
+/// Whether a text has the syntax of an SPDX licence expression, such as `(MIT OR Apache-2.0) AND ISC`.
+pub(super) fn is_licence_expression(text: &str) -> bool {
+    use LicenceToken::{Licence, OperandEnd, Operator};
+
+    let spaced = text.replace('(', " ( ").replace(')', " ) ");
+    let mut words = spaced.split_whitespace();
+    let mut last = Operator;
+    while let Some(word) = words.next() {
+        last = match (last, word) {
+            (Operator, "(") | (Licence | OperandEnd, "AND" | "and" | "OR" | "or") => Operator,
+            (Operator, _) if is_licence_id_or_reference(word) => Licence,
+            (Licence, "WITH" | "with") if words.next().is_some_and(is_licence_id_or_reference) => OperandEnd,
+            (Licence | OperandEnd, ")") => OperandEnd,
+            _ => return false,
+        };
+    }
+    last != Operator && has_balanced_parentheses(text)
+}
+
+fn has_balanced_parentheses(text: &str) -> bool {
+    let final_depth = text.chars().try_fold(0_usize, |depth, character| match character {
+        '(' => Some(depth + 1),
+        ')' => depth.checked_sub(1),
+        _ => Some(depth),
+    });
+    final_depth == Some(0)
+}

@@ -1,6 +1,6 @@
 //! Why YARA or YARA-X would not compile a rule that parses. Offsets count from the start of the rule.
 
-use crate::formats::files::part::RuleError;
+use crate::formats::files::document::RuleError;
 
 /// The hint for a rule that is invalid in every scanner.
 pub(super) const CORRECT: &str = "correct the rule there; `yr check FILE` says more";

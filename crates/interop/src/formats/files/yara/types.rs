@@ -1,15 +1,115 @@
 //! Checks the types and constants of a condition. It passes only if both YARA and YARA-X would compile it.
 
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::LazyLock;
+
 use boreal_parser::expression::{
     Expression, ExpressionKind as E, ExpressionKind, ForIterator, ForSelection, Identifier, IdentifierOperationType,
     VariableSet,
 };
 
 use super::error::{compile_error, ensure};
-use super::value_type::{self, YaraType};
-use super::{lexical, regex};
-use crate::formats::files::part::RuleError;
+use super::{strings, tokens};
+use crate::formats::files::document::RuleError;
 use crate::values::labelling::escape_for_display;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum YaraType {
+    /// An integer, with its value if constant.
+    Integer(Option<i64>),
+    Float,
+    Text,
+    Regex,
+    /// The result of a test. YARA's grammar allows it only where a truth value is wanted.
+    Boolean,
+    Rule,
+    /// A module's truth value, which is an integer in YARA and a boolean in YARA-X.
+    Flag,
+    /// A module, or a structure, array, dictionary or function of one, by its path.
+    Member(String),
+    /// An external variable, or anything in a module that a plain scanner lacks.
+    Unknown,
+}
+
+impl YaraType {
+    fn from_name(name: &str) -> Self {
+        match name {
+            "integer" => Self::Integer(None),
+            "float" => Self::Float,
+            "string" => Self::Text,
+            _ => Self::Flag,
+        }
+    }
+
+    fn from_member_path(path: String) -> Self {
+        member_type_name(&path).map_or(Self::Member(path), Self::from_name)
+    }
+
+    fn describe(&self) -> String {
+        String::from(match self {
+            Self::Integer(_) => "an integer",
+            Self::Float => "a float",
+            Self::Text => "a string",
+            Self::Regex => "a regular expression",
+            Self::Boolean | Self::Rule | Self::Flag => "a boolean",
+            Self::Member(path) => return format!("`{path}`"),
+            Self::Unknown => "an external value",
+        })
+    }
+
+    const fn is_number_or_unknown(&self) -> bool {
+        matches!(self, Self::Integer(_) | Self::Float | Self::Unknown)
+    }
+
+    const fn is_text_or_unknown(&self) -> bool {
+        matches!(self, Self::Text | Self::Unknown)
+    }
+
+    /// Whether this type matches an argument's type letter in `modules.txt`.
+    const fn matches_type_letter(&self, letter: char) -> bool {
+        matches!(
+            (self, letter),
+            (Self::Integer(_), 'i')
+                | (Self::Float, 'f')
+                | (Self::Text, 's')
+                | (Self::Regex, 'r')
+                | (Self::Boolean | Self::Rule, 'b')
+                | (Self::Unknown, _)
+        )
+    }
+}
+
+/// The modules that both YARA and YARA-X have in their usual builds.
+pub(super) const MODULES: [&str; 8] = ["console", "dotnet", "elf", "hash", "math", "pe", "string", "time"];
+
+/// The name of each member's type, by paths such as `pe.sections[].name` and `pe.imports(ss)`.
+static MEMBERS: LazyLock<BTreeMap<String, &'static str>> = LazyLock::new(|| {
+    let mut members = BTreeMap::new();
+    for line in include_str!("modules.txt").lines().filter(|line| !line.starts_with('#')) {
+        let mut words = line.split(' ');
+        let (Some(owner), Some(type_name)) = (words.next(), words.next()) else { continue };
+        members.extend(words.map(|name| (format!("{owner}.{name}"), type_name)));
+    }
+    members
+});
+
+/// The name of a member's type, unless it is a structure, an array, a dictionary or a function.
+fn member_type_name(path: &str) -> Option<&'static str> {
+    MEMBERS.get(path).copied()
+}
+
+/// The members whose path begins with a prefix: the rest of each path, and the name of its type.
+fn members_with_prefix(prefix: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let members: &'static BTreeMap<String, &'static str> = &MEMBERS;
+    let from = members.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+    from.map_while(move |(path, type_name)| Some((path.strip_prefix(prefix)?, *type_name)))
+}
+
+/// Whether a path names a member, or anything that has members.
+fn is_known_member_path(path: &str) -> bool {
+    members_with_prefix(path).any(|(rest, _)| rest.is_empty() || rest.starts_with(['.', '[', '{', '(']))
+}
 
 /// Maximum operator depth. YARA-X's parser fails before 1,000.
 const DEPTH_MAX: usize = 400;
@@ -81,7 +181,7 @@ impl TypeChecker<'_> {
         let at = operator.span.start;
         let kind = &operator.expr;
         if let ExpressionKind::Matches(_, pattern) = kind {
-            regex::check_condition_regex(pattern, self.source)?;
+            strings::check_condition_regex(pattern, self.source)?;
         }
 
         let second = right.unwrap_or(left);
@@ -103,7 +203,7 @@ impl TypeChecker<'_> {
             E::Integer(value) => Ok(YaraType::Integer(Some(*value))),
             E::Double(_) => Ok(YaraType::Float),
             E::Bytes(_) => Ok(YaraType::Text),
-            E::Regex(pattern) => regex::check_condition_regex(pattern, self.source).map(|()| YaraType::Regex),
+            E::Regex(pattern) => strings::check_condition_regex(pattern, self.source).map(|()| YaraType::Regex),
             E::Identifier(identifier) => self.infer_identifier_type(identifier),
             E::Entrypoint => {
                 Err(compile_error(at, "YARA-X has no `entrypoint`; use `pe.entry_point` or `elf.entry_point`"))
@@ -219,7 +319,7 @@ impl TypeChecker<'_> {
 
         let outer_locals = self.locals.len();
         for (name, variable_type) in variables.iter().zip(types) {
-            let is_free = !lexical::is_keyword(name) && self.locals.iter().all(|(known, _)| known != name);
+            let is_free = !tokens::is_keyword(name) && self.locals.iter().all(|(known, _)| known != name);
             ensure(is_free, at, "the loop's variable is a keyword, or is in use")?;
             self.locals.push((name.clone(), variable_type));
         }
@@ -315,10 +415,10 @@ impl TypeChecker<'_> {
     /// A module's array (`[]`) gives one loop variable. Its dictionary (`{}`) gives a key and a value.
     fn infer_collection_entry_types(&mut self, identifier: &Identifier) -> Result<Vec<YaraType>, RuleError> {
         match self.infer_identifier_type(identifier)? {
-            YaraType::Member(path) if value_type::is_known_member_path(&format!("{path}[]")) => {
+            YaraType::Member(path) if is_known_member_path(&format!("{path}[]")) => {
                 Ok(vec![YaraType::from_member_path(path + "[]")])
             }
-            YaraType::Member(path) if value_type::is_known_member_path(&format!("{path}{{}}")) => {
+            YaraType::Member(path) if is_known_member_path(&format!("{path}{{}}")) => {
                 Ok(vec![YaraType::Text, YaraType::from_member_path(path + "{}")])
             }
             YaraType::Unknown => Ok(vec![YaraType::Unknown]),
@@ -333,7 +433,7 @@ impl TypeChecker<'_> {
         let at = identifier.name_span.start;
         let name = self.source.get(identifier.name_span.clone()).unwrap_or_default();
         let local = self.locals.iter().find(|(known, _)| *known == identifier.name).map(|(_, found)| found.clone());
-        let found = if lexical::is_keyword(name) { None } else { local.or_else(|| (self.resolve)(at, name)) };
+        let found = if tokens::is_keyword(name) { None } else { local.or_else(|| (self.resolve)(at, name)) };
         let mut found =
             found.ok_or_else(|| compile_error(at, format!("`{}` is not defined here", escape_for_display(name))))?;
 
@@ -360,7 +460,7 @@ impl TypeChecker<'_> {
 
     /// Returns the type of `owner[index]`. In the paths of a module, `[]` marks an array and `{}` a dictionary.
     fn infer_subscript_type(&mut self, owner: YaraType, index: &Expression, at: usize) -> Result<YaraType, RuleError> {
-        let has_member = |path: &str, rest: &str| value_type::is_known_member_path(&format!("{path}{rest}"));
+        let has_member = |path: &str, rest: &str| is_known_member_path(&format!("{path}{rest}"));
         match owner {
             YaraType::Unknown => self.check_usable_as_boolean(index).map(|()| YaraType::Unknown),
             YaraType::Member(path) if has_member(&path, "[]") => {
@@ -393,7 +493,7 @@ impl TypeChecker<'_> {
 fn infer_field_type(owner: YaraType, name: &str, at: usize) -> Result<YaraType, RuleError> {
     match owner {
         YaraType::Unknown => Ok(YaraType::Unknown),
-        YaraType::Member(path) if value_type::is_known_member_path(&format!("{path}.{name}")) => {
+        YaraType::Member(path) if is_known_member_path(&format!("{path}.{name}")) => {
             Ok(YaraType::from_member_path(format!("{path}.{name}")))
         }
         other => {
@@ -411,13 +511,13 @@ fn infer_return_type(function: &YaraType, arguments: &[YaraType]) -> Option<Yara
             && arguments.iter().zip(letters.chars()).all(|(it, letter)| it.matches_type_letter(letter))
     };
     let prefix = format!("{path}(");
-    let signature = value_type::members_with_prefix(&prefix).find(|(rest, _)| takes(rest.trim_end_matches(')')));
+    let signature = members_with_prefix(&prefix).find(|(rest, _)| takes(rest.trim_end_matches(')')));
     signature.map(|(_, type_name)| YaraType::from_name(type_name))
 }
 
 /// Returns the operands of an operator in a YARA condition: one for a unary operator such as `not a`, and two for a
 /// binary one such as `a + b`. Returns `None` for any other expression, including `and` and `or`.
-pub(super) fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>)> {
+fn operands(expression: &Expression) -> Option<(&Expression, Option<&Expression>)> {
     match &expression.expr {
         // `matches` counts as unary, because its right side is a fixed pattern and not an expression.
         E::Neg(operand) | E::BitwiseNot(operand) | E::Not(operand) | E::Defined(operand) | E::Matches(operand, _) => {

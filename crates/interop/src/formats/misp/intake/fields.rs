@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::object::marking::{Pap, Tlp};
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
 use sha2::{Digest, Sha256};
 
-use super::scalars::{self, is_blank};
-use super::splice::EditCollector;
 use crate::formats::misp::labels::TAG_KEYS;
 use crate::formats::misp::types::default_category;
-use crate::values::json::{Kind, Value};
+use crate::values::json::{Kind, Value, find_token_offset};
 use crate::values::uuids::uuid_from_digest;
 
 const TIMES: [&str; 4] = ["timestamp", "publish_timestamp", "sighting_timestamp", "date_sighting"];
@@ -95,8 +97,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
         self.prepend_absent_fields(element, &new_fields);
 
         // The element's children derive their UUIDs from this one.
-        let uuid =
-            new_uuid.or_else(|| element.get("uuid").and_then(scalars::parse_uuid)).unwrap_or(ObjectUuid([0; 16]));
+        let uuid = new_uuid.or_else(|| element.get("uuid").and_then(parse_uuid)).unwrap_or(ObjectUuid([0; 16]));
         for (key, value) in element.fields() {
             match new_fields.iter().find(|(name, _)| *name == key) {
                 Some((_, Some(text))) => self.replace_with_string(value, text),
@@ -146,7 +147,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
     /// A value that cannot be read is left unchanged.
     fn normalise_scalar(&mut self, element: &Value<'_>, key: &str, value: &Value<'_>) {
         if FLAGS.contains(&key) {
-            if let Some(flag) = scalars::parse_boolean(value) {
+            if let Some(flag) = parse_boolean(value) {
                 self.splice.replace(value.raw, if flag { "true" } else { "false" });
             }
         } else if let Some(text) = Self::convert_to_text(element, key, value) {
@@ -161,9 +162,9 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             "comment" if value.raw == "null" => Some(String::new()),
             _ if value.raw == "null" => None,
             // A UUID in the usual form keeps its letter case: references to it are compared as text.
-            "uuid" if value.raw.len() != "\"\"".len() + 36 => scalars::parse_uuid(value).map(|uuid| uuid.hyphenated()),
-            _ if TIMES.contains(&key) => scalars::parse_unix_timestamp(value).map(|seconds| seconds.to_string()),
-            _ if NUMBERS.contains(&key) => scalars::extract_integer_digits(value),
+            "uuid" if value.raw.len() != "\"\"".len() + 36 => parse_uuid(value).map(|uuid| uuid.hyphenated()),
+            _ if TIMES.contains(&key) => parse_unix_timestamp(value).map(|seconds| seconds.to_string()),
+            _ if NUMBERS.contains(&key) => extract_integer_digits(value),
             "value" if !is_string && has_whole_number_type(element) => Some(format_numeric_value(value)),
             _ if TEXTS.contains(&key) && !is_string => Some(value.raw.to_owned()),
             _ => None,
@@ -173,7 +174,7 @@ impl<'n, 'a> Normaliser<'n, 'a> {
     fn normalise_tag(&mut self, tag: &Value<'_>) {
         let inner = tag.get("Tag").unwrap_or(tag);
         let name = inner.get("name").unwrap_or(inner);
-        if let Some(label) = name.text().and_then(|name| scalars::normalise_label(&name)) {
+        if let Some(label) = name.text().and_then(|name| normalise_label(&name)) {
             self.replace_with_string(name, &label);
         }
     }
@@ -186,10 +187,10 @@ impl<'n, 'a> Normaliser<'n, 'a> {
 
 /// Writes `443.0` as `443`, and `true` as `1`. Anything else keeps its spelling.
 fn format_numeric_value(value: &Value<'_>) -> String {
-    if let Some(digits) = scalars::extract_integer_digits(value) {
+    if let Some(digits) = extract_integer_digits(value) {
         return digits;
     }
-    match scalars::parse_boolean(value) {
+    match parse_boolean(value) {
         Some(flag) => u8::from(flag).to_string(),
         None => value.raw.to_owned(),
     }
@@ -258,4 +259,187 @@ pub(super) fn hash_ignoring_whitespace(value: &Value<'_>) -> [u8; 32] {
         false
     };
     value.raw.as_bytes().split(is_layout).fold(Sha256::new(), Sha256::chain_update).finalize().into()
+}
+
+/// Larger timestamps are assumed to use a finer unit. In seconds this is the year 5138; in milliseconds, 1973.
+const SECONDS_MAX: u64 = 100_000_000_000;
+
+pub(super) fn is_blank(value: Option<&Value<'_>>) -> bool {
+    value.is_none_or(|value| matches!(value.raw, "null" | "\"\""))
+}
+
+/// Whole seconds since 1970, from seconds or a finer unit, with or without a fraction, or from an ISO 8601 time (UTC by default).
+pub(super) fn parse_unix_timestamp(value: &Value<'_>) -> Option<u64> {
+    let text = value.text_or_number()?;
+    let text = text.trim();
+    let number = text.parse::<u64>().ok().or_else(|| {
+        let number = text.parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 0.0)?;
+        Some(number as u64)
+    });
+    if let Some(mut number) = number {
+        while number >= SECONDS_MAX {
+            number /= 1_000;
+        }
+        return Some(number);
+    }
+
+    let in_utc = || TimeZone::UTC.to_timestamp(text.parse::<DateTime>().ok()?).ok();
+    u64::try_from(text.parse::<Timestamp>().ok().or_else(in_utc)?.as_second()).ok()
+}
+
+/// The digits of a whole number, also where it is padded or written as `3.0`.
+pub(super) fn extract_integer_digits(value: &Value<'_>) -> Option<String> {
+    let text = value.text_or_number()?;
+    let (digits, fraction) = text.trim().split_once('.').unwrap_or((text.trim(), ""));
+    let is_whole = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    (is_whole && fraction.bytes().all(|byte| byte == b'0')).then(|| digits.to_owned())
+}
+
+fn parse_boolean(value: &Value<'_>) -> Option<bool> {
+    match value.raw.trim_matches('"').trim().to_ascii_lowercase().as_str() {
+        "true" | "1" | "1.0" | "yes" => Some(true),
+        "false" | "0" | "0.0" | "no" => Some(false),
+        _ => None,
+    }
+}
+
+/// A UUID with or without hyphens, braces, `urn:uuid:` or padding.
+pub(super) fn parse_uuid(value: &Value<'_>) -> Option<ObjectUuid> {
+    uuid::Uuid::try_parse(value.text()?.trim()).ok().map(|uuid| ObjectUuid(uuid.into_bytes()))
+}
+
+/// The taxonomy's spelling of a TLP or PAP tag that differs from it in letter case and spaces only.
+fn normalise_label(name: &str) -> Option<String> {
+    let name: String = name.chars().filter(|c| *c != ' ').collect();
+    let is_same = |label: &&str| label.eq_ignore_ascii_case(&name);
+    let tlp = Tlp::ALL.into_iter().map(Tlp::label).chain(["tlp:white"]).find(is_same).map(str::to_lowercase);
+    tlp.or_else(|| Pap::ALL.into_iter().map(Pap::label).chain(["PAP:WHITE"]).find(is_same).map(str::to_owned))
+}
+
+/// Collects edits, which must be added in document order.
+pub(super) struct EditCollector<'a> {
+    text: &'a [u8],
+    /// The offset up to which the text has been processed.
+    done: usize,
+    edits: PendingEdits,
+}
+
+/// Edits that no longer borrow their text.
+#[derive(Default)]
+pub(super) struct PendingEdits {
+    list: Vec<SpliceEdit>,
+    /// All inserted text in one buffer, because an event can have a million edits.
+    inserted: String,
+}
+
+struct SpliceEdit {
+    start: usize,
+    removed: u32,
+    inserted: u32,
+}
+
+impl<'a> EditCollector<'a> {
+    /// The text must be shorter than 4 GiB, which the parser's size limit guarantees.
+    pub(super) fn new(text: &'a [u8]) -> Self {
+        Self { text, done: 0, edits: PendingEdits::default() }
+    }
+
+    pub(super) fn replace(&mut self, token: &str, with: &str) {
+        if token != with {
+            self.record_edit(find_token_offset(self.text, token), token.len(), with);
+        }
+    }
+
+    pub(super) fn insert_at_container_start(&mut self, container: &str, text: &str) {
+        self.record_edit(find_token_offset(self.text, container) + 1, 0, text);
+    }
+
+    /// Replaces the text between the last processed position and `token`.
+    pub(super) fn replace_text_before_token(&mut self, token: &str, with: &str) {
+        self.record_edit(self.done, find_token_offset(self.text, token) - self.done, with);
+    }
+
+    pub(super) fn advance_past_token(&mut self, token: &str) {
+        self.done = find_token_offset(self.text, token) + token.len();
+    }
+
+    pub(super) fn remove_remaining_text(&mut self) {
+        self.record_edit(self.done, self.text.len() - self.done, "");
+    }
+
+    pub(super) fn finish(self) -> PendingEdits {
+        self.edits
+    }
+
+    fn record_edit(&mut self, start: usize, removed: usize, with: &str) {
+        debug_assert!(start >= self.done, "edits come in document order");
+        self.done = start + removed;
+        if removed > 0 || !with.is_empty() {
+            self.edits.list.push(SpliceEdit { start, removed: removed as u32, inserted: with.len() as u32 });
+            self.edits.inserted.push_str(with);
+        }
+    }
+}
+
+impl PendingEdits {
+    /// Applies the collected edits to `text` in place, so that a large document is never in memory twice. Each edit
+    /// replaces a range of the original. The edits are in document order, and their replacement texts follow each
+    /// other in `self.inserted`.
+    pub(super) fn apply(self, text: &mut Vec<u8>) {
+        if self.list.is_empty() {
+            return;
+        }
+
+        let mut rewriter = InPlaceRewriter::new(text, self.inserted.len());
+        let mut inserted = self.inserted.as_bytes();
+        for edit in self.list {
+            let (replacement, rest) = inserted.split_at(edit.inserted as usize);
+            rewriter.copy_original_until(edit.start);
+            rewriter.replace_next_bytes(edit.removed as usize, replacement);
+            inserted = rest;
+        }
+        rewriter.finish();
+    }
+}
+
+/// Rewrites a text from left to right within its own buffer.
+struct InPlaceRewriter<'t> {
+    text: &'t mut Vec<u8>,
+    /// Where the original text begins in the buffer.
+    shift: usize,
+    /// An offset into the original text.
+    read: usize,
+    /// An offset into the result.
+    written: usize,
+}
+
+impl<'t> InPlaceRewriter<'t> {
+    /// Moves the text right by `shift`, the total length to insert, so that writing never overtakes reading.
+    fn new(text: &'t mut Vec<u8>, shift: usize) -> Self {
+        let length = text.len();
+        text.reserve_exact(shift + "[]".len()); // The caller may wrap the result in brackets.
+        text.resize(length + shift, 0);
+        text.copy_within(..length, shift);
+        Self { text, shift, read: 0, written: 0 }
+    }
+
+    fn copy_original_until(&mut self, end: usize) {
+        self.text.copy_within(self.read + self.shift..end + self.shift, self.written);
+        self.written += end - self.read;
+        self.read = end;
+    }
+
+    fn replace_next_bytes(&mut self, count: usize, replacement: &[u8]) {
+        for (target, byte) in self.text.iter_mut().skip(self.written).zip(replacement) {
+            *target = *byte;
+        }
+        self.written += replacement.len();
+        self.read += count;
+    }
+
+    /// Copies the text after the last edit, and cuts off the spare room.
+    fn finish(mut self) {
+        self.copy_original_until(self.text.len() - self.shift);
+        self.text.truncate(self.written);
+    }
 }

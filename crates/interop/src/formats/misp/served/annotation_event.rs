@@ -14,8 +14,7 @@ use std::ops::RangeInclusive;
 
 use cresset_protocol::ids::ObjectUuid;
 
-use super::fields::{Fields, uuid_at};
-use super::ids::derive_v8_uuid;
+use super::fields::{Fields, derive_v8_uuid, uuid_at};
 
 const PREFIX: [u8; 4] = [0xa2, 0x20, 0x7a, 0x7e];
 const VERSION_BYTE: u8 = 0x4a;

@@ -8,8 +8,7 @@ use cresset_protocol::object::view::VerifiedView;
 use serde_json::Value;
 
 use super::event::{Organisation, ServedEvent, ServerContext};
-use super::fields::is_true;
-use super::ids::Numbering;
+use super::fields::{Numbering, is_true};
 use super::markings::EventLabels;
 use crate::formats::format::RebuildError;
 use crate::formats::misp::portions::{CONTENT, PortionPlan};

@@ -4,8 +4,7 @@ use cresset_protocol::ids::{GroupId, ObjectUuid};
 use serde_json::Value;
 
 use super::event::{GroupDescriptions, ServedEvent};
-use super::fields::{Fields, uuid_of};
-use super::ids::portable_uuid;
+use super::fields::{Fields, portable_uuid, uuid_of};
 use super::markings::{ElementLabels, EventLabels};
 use crate::formats::misp::Distribution;
 

@@ -186,3 +186,8 @@ fn convert_event(event: &ServedEvent) -> ConvertedResults {
     objects.extend(results.into_iter().flatten());
     ConvertedResults { results: vec![objects], shared }
 }
+
+#[test]
+fn the_namespace_is_what_its_comment_says() {
+    assert_eq!(BUNDLES, Uuid::new_v5(&Uuid::NAMESPACE_URL, b"cresset/stix-bundle"));
+}

@@ -9,9 +9,9 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{HandlingRules, IdentifierRole, Marking, Tlp};
 
-use super::class::{IndexedMarkingClass, is_marking_provisional};
+use super::node::{IndexedMarkingClass, is_marking_provisional};
 use super::{Graph, Node};
-use crate::formats::stix::lattice::{add_limits, restricting_tlp, with_normalised_destroy_by};
+use crate::formats::stix::object_markings::{add_limits, restricting_tlp, with_normalised_destroy_by};
 
 /// How a document relates to a STIX id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
