@@ -17,7 +17,7 @@ use cresset_hub::startup::{self, HubDependencies, HubServices};
 use cresset_hub::state::backend::StorageBackend;
 use cresset_hub::state::clock::{MonotonicClock, monotonic_clock, system_clock};
 use cresset_interop::Formats;
-use cresset_misp::contributions::{Contributions, DraftLookup};
+use cresset_misp::contributions::Contributions;
 use cresset_network::transport::Clock;
 use cresset_token::KeyStore;
 use thiserror::Error;
@@ -51,13 +51,9 @@ impl Node {
         clock: Clock,
         monotonic: MonotonicClock,
     ) -> Result<Self, StartError> {
-        let drafts = Arc::new(DraftLookup::default());
-        let services = HubServices::start(
-            &config.hub,
-            load_dependencies(config, backend, keys, clock, monotonic, drafts.clone())?,
-        )
-        .await?;
-        let node = Self::from_services(config, services, &drafts);
+        let services =
+            HubServices::start(&config.hub, load_dependencies(config, backend, keys, clock, monotonic)?).await?;
+        let node = Self::from_services(config, services);
         node.contributions.migrate_submitted_events(&GatewayStorage::from_hub(&node.services))?;
 
         // Not fatal, because a hub must start even on a full disk. Until this succeeds, changes to those events need an operator.
@@ -73,19 +69,17 @@ impl Node {
         backend: StorageBackend,
         keys: Arc<dyn KeyStore>,
     ) -> Result<Self, StartError> {
-        let drafts = Arc::new(DraftLookup::default());
         let services = HubServices::open_read_only(
             &config.hub,
-            load_dependencies(config, backend, keys, system_clock(), monotonic_clock(), drafts.clone())?,
+            load_dependencies(config, backend, keys, system_clock(), monotonic_clock())?,
         )?;
-        Ok(Self::from_services(config, services, &drafts))
+        Ok(Self::from_services(config, services))
     }
 
-    fn from_services(config: &Config, services: HubServices, drafts: &DraftLookup) -> Self {
+    fn from_services(config: &Config, services: HubServices) -> Self {
         let queue = GatewayStorage::from_hub(&services).contribution_queue();
         let contributions =
             Arc::new(Contributions::new(HubInfo::new(&services.log), services.publisher.clone(), queue));
-        drafts.attach(&contributions);
         let attachments = Arc::new(AttachmentService::new(&services, &config.attachments, &config.hub.data_dir));
         let control = ControlServices::new(&services, &contributions, &attachments);
         Self { control, contributions, attachments, pending: Arc::default(), services }
@@ -104,13 +98,12 @@ fn load_dependencies(
     keys: Arc<dyn KeyStore>,
     clock: Clock,
     monotonic: MonotonicClock,
-    drafts: Arc<DraftLookup>,
 ) -> Result<HubDependencies, ConfigError> {
     let checks = config.load_quality_checks()?;
     let detectors = config.load_detectors()?;
     let asset_source = Accounts::stored_assets(backend.gateway_state_directory(&config.hub));
     let formats = Formats::default();
-    Ok(HubDependencies { backend, keys, clock, monotonic, formats, detectors, asset_source, checks, drafts })
+    Ok(HubDependencies { backend, keys, clock, monotonic, formats, detectors, asset_source, checks })
 }
 
 #[derive(Debug, Error)]

@@ -10,7 +10,7 @@ use cresset_gateway::listener::Listener;
 use cresset_gateway::{GatewayContext, forwarding};
 use cresset_hub::config::{BackendKind, DatabaseConfig, HubConfig};
 use cresset_hub::state::backend::StorageBackend;
-use cresset_hub::state::data_dir::{is_state_file, self, DataDir, DataDirError, MANIFEST};
+use cresset_hub::state::data_dir::{self, DataDir, DataDirError, MANIFEST, is_state_file};
 use cresset_hub::state::folder::StateDirectory;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_provenance::postgres::{

@@ -174,7 +174,7 @@ pub struct Deadline {
     /// When warnings begin, in POSIX seconds.
     pub warn_from: u64,
     /// Why the issuing service fails.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
 }
 

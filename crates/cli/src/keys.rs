@@ -14,7 +14,6 @@ const RENEW_ALL: &str = "`cresset hub renew --keys log,encryption,tls,authentica
 /// What an algorithm does, in the terms of CycloneDX.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Primitive {
     /// A digital signature.
     Signature,

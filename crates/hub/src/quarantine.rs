@@ -260,7 +260,6 @@ fn may_restrict(later: &ObjectRecord, earlier: &ObjectRecord) -> bool {
 
 /// The effects of a quarantine on what this hub has stored.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct QuarantineEffects {
     /// The number of objects with a version in quarantine, by media type.
     pub objects: BTreeMap<String, u64>,

@@ -4,7 +4,6 @@ use minicbor::{Decode, Decoder, Encode, Encoder, decode, encode};
 
 /// A registered combination of algorithms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub enum Suite {
     /// SecP384r1MLKEM1024; AES-256-GCM; ECDSA P-384/SHA-384 and ML-DSA-65 on logs, ML-DSA-87 in rosters;
     /// HPKE with the MlKem1024P384 hybrid KEM of draft-ietf-hpke-pq (KEM id 0x0051), HKDF-SHA-384.

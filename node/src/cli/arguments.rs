@@ -7,7 +7,7 @@ use clap::{Parser, Subcommand};
 use cresset_cli::HelpLayout;
 use cresset_control::export::commands::ExportArguments;
 use cresset_control::log::commands::LogArguments;
-use cresset_control::recovery::commands::GateCommand;
+use cresset_control::recovery::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
 use cresset_control::withdrawals::types::WithdrawRequest;
 use cresset_control::{
@@ -143,31 +143,31 @@ pub(crate) enum ObjectCommand {
     Withdrawals(withdrawals::commands::WithdrawalsArguments),
     /// Protect objects from destruction, on a legal ground.
     #[command(subcommand)]
-    LegalHold(legal_holds::commands::LegalHoldCommand),
+    LegalHold(legal_holds::LegalHoldCommand),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SharingCommand {
     #[command(flatten)]
-    Switch(orders::commands::ReleaseCommand),
+    Switch(orders::ReleaseCommand),
     /// Show the earlier objects that this hub gives to new members or gets as one, and approve a group's TLP:AMBER.
-    History(history::commands::HistoryArguments),
+    History(history::HistoryArguments),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReviewCommand {
     #[command(flatten)]
-    Cases(review::commands::ReviewCommand),
+    Cases(review::ReviewCommand),
     /// List content that is held for a missing or unclear label.
     Held,
     /// List publishes that are on hold or were not sent.
     Waiting,
     /// Approve or reject documents that accounts have submitted.
     #[command(subcommand)]
-    Contribution(contributions::commands::ContributionCommand),
+    Contribution(contributions::ContributionCommand),
     /// Show or approve a release plan.
     #[command(subcommand)]
-    Plan(plans::commands::PlanCommand),
+    Plan(plans::PlanCommand),
 }
 
 #[derive(Debug, Subcommand)]
@@ -183,7 +183,7 @@ pub(crate) enum AccountCommand {
     #[command(flatten)]
     Manage(Box<accounts::commands::AccountCommand>),
     #[command(flatten)]
-    Console(console::commands::ConsoleCommand),
+    Console(console::ConsoleCommand),
 }
 
 #[derive(Debug, Subcommand)]
@@ -216,10 +216,10 @@ pub(crate) enum BlocklistCommand {
     Sources(cresset_feeds::commands::BlocklistCommand),
     /// Keep benign values out of block lists and detection streams.
     #[command(subcommand)]
-    Benign(benign::commands::BenignCommand),
+    Benign(benign::BenignCommand),
     /// Declare your country's sites so that no hub blocks them, and review those of others.
     #[command(subcommand)]
-    Sites(sites::commands::SitesCommand),
+    Sites(sites::SitesCommand),
 }
 
 #[derive(Debug, Subcommand)]
@@ -255,29 +255,29 @@ pub(crate) enum HubCommand {
     #[command(subcommand)]
     Gate(GateCommand),
     /// Request a new log after this hub's log was lost or forked.
-    NextGeneration(recovery::commands::NextGenerationArguments),
+    NextGeneration(recovery::NextGenerationArguments),
     /// Move a stopped hub between its data directory and PostgreSQL.
     Migrate(migrate::MigrateArguments),
     /// Leave the consortium permanently and erase other hubs' data.
-    Leave(leaving::commands::LeaveArguments),
+    Leave(leaving::LeaveArguments),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PeerCommand {
     #[command(flatten)]
-    Restrict(orders::commands::PeerCommand),
+    Restrict(orders::PeerCommand),
     /// List the other hubs with their connection and replication state.
     List,
     /// Summarise what a hub received from you, for example after a breach.
-    Impact(impact::commands::ImpactArguments),
+    Impact(impact::ImpactArguments),
     /// Show or set the emergency contacts of the hubs.
-    Contacts(contacts::commands::ContactsArguments),
+    Contacts(contacts::ContactsArguments),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RosterCommand {
     #[command(flatten)]
-    Chain(roster::commands::RosterCommand),
+    Chain(roster::RosterCommand),
     /// Show which requests and roster proposals wait for which officers.
     Proposals,
     /// Import a certificate revocation list.
@@ -292,10 +292,10 @@ pub(crate) enum AuditCommand {
     /// List hubs whose log forked, and export the proof.
     Evidence(log::commands::EvidenceArguments),
     /// List the recorded operator actions: who, when and why.
-    Orders(orders::commands::OrdersArguments),
+    Orders(orders::OrdersArguments),
     /// Check the record of who read, wrote and changed what.
     #[command(subcommand)]
-    Activity(activity::commands::ActivityCommand),
+    Activity(activity::ActivityCommand),
 }
 
 pub(super) static HELP: LazyLock<HelpLayout> = LazyLock::new(|| {

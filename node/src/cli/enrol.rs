@@ -9,7 +9,7 @@ use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{CommandError, Output, Table, files};
 use cresset_cli::FileKind;
 use cresset_control::renewal::IMPORT_WELCOME;
-use cresset_control::roster::commands::upload_rosters;
+use cresset_control::roster::upload_rosters;
 use cresset_crypto::Verifier;
 use cresset_hub::lifecycle::enrol::finish::{WelcomePurpose, WelcomeReport, verify_and_store_rest_of_welcome};
 use cresset_hub::lifecycle::enrol::recovery::{self, fingerprint};

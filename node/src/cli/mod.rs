@@ -28,9 +28,9 @@ use clap::CommandFactory;
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, ExitCode, Output};
 use cresset_control::log::commands::{LogArguments, LogCommand};
-use cresset_control::recovery::commands::GateCommand;
+use cresset_control::recovery::GateCommand;
 use cresset_control::renewal::commands::CrlCommand;
-use cresset_control::roster::commands::RosterCommand as ChainCommand;
+use cresset_control::roster::RosterCommand as ChainCommand;
 use cresset_control::{
     accounts, activity, benign, console, contacts, contributions, history, impact, inbox, leaving, legal_holds, list,
     log, marking, objects, orders, plans, policy, publish, recovery, renewal, review, roster, search, sites, status,
@@ -152,11 +152,9 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Inbox(arguments) => inbox::commands::run_inbox_command(&client()?, arguments, output),
         Command::Alert(command) => cresset_alerts::commands::run_alert_command(&client()?, command, output),
         Command::Case(command) => cresset_alerts::commands::run_case_command(&client()?, command, output),
-        Command::Sharing(SharingCommand::Switch(command)) => {
-            orders::commands::run_release_command(&client()?, command, output)
-        }
+        Command::Sharing(SharingCommand::Switch(command)) => orders::run_release_command(&client()?, command, output),
         Command::Sharing(SharingCommand::History(arguments)) => {
-            history::commands::run_history_command(&client()?, arguments, output)
+            history::run_history_command(&client()?, arguments, output)
         }
 
         // Sharing.
@@ -170,9 +168,7 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
         Command::Account(AccountCommand::Manage(command)) => {
             accounts::commands::run_account_command(&client()?, command, output)
         }
-        Command::Account(AccountCommand::Console(command)) => {
-            console::commands::create_sign_in_link(&client()?, command, output)
-        }
+        Command::Account(AccountCommand::Console(command)) => console::create_sign_in_link(&client()?, command, output),
         Command::Blocklist(command) => dispatch_blocklist(&client()?, command, output),
         Command::Reference(ReferenceCommand::Catalogues(command)) => {
             cresset_analysis::commands::reference::run_reference_command(&client()?, command, output)
@@ -211,12 +207,12 @@ fn dispatch_hub(command: &HubCommand, config: &Path, output: Output) -> NodeComm
 
         HubCommand::Renew(arguments) => Ok(renewal::commands::request_key_renewal(&client()?, arguments, output)?),
         HubCommand::Gate(GateCommand::Open(arguments)) => {
-            Ok(recovery::commands::approve_signing_override(&client()?, arguments, output)?)
+            Ok(recovery::run_gate_command(&client()?, arguments, output)?)
         }
         HubCommand::NextGeneration(arguments) => {
-            Ok(recovery::commands::request_next_generation(&client()?, arguments, output)?)
+            Ok(recovery::run_next_generation_command(&client()?, arguments, output)?)
         }
-        HubCommand::Leave(arguments) => Ok(leaving::commands::run_leave_command(&client()?, arguments, output)?),
+        HubCommand::Leave(arguments) => Ok(leaving::run_leave_command(&client()?, arguments, output)?),
     }
 }
 
@@ -236,8 +232,8 @@ fn dispatch_audit(command: &AuditCommand, config: &Path, output: Output) -> Node
     let outcome = match command {
         AuditCommand::Export(arguments) => return export::run_export(&Config::load(config)?, arguments, output),
         AuditCommand::Evidence(arguments) => log::commands::show_and_save_evidence(&client()?, arguments, output),
-        AuditCommand::Orders(arguments) => orders::commands::list_operator_actions(&client()?, arguments, output),
-        AuditCommand::Activity(command) => activity::commands::run_activity_command(&client()?, command, output),
+        AuditCommand::Orders(arguments) => orders::list_operator_actions(&client()?, arguments, output),
+        AuditCommand::Activity(command) => activity::run_activity_command(&client()?, command, output),
     };
     Ok(outcome?)
 }
@@ -273,50 +269,42 @@ fn dispatch_object(client: &ControlClient, command: &ObjectCommand, output: Outp
         ObjectCommand::Withdrawals(arguments) => {
             withdrawals::commands::run_withdrawals_command(client, arguments, output)
         }
-        ObjectCommand::LegalHold(command) => legal_holds::commands::run_legal_hold_command(client, command, output),
+        ObjectCommand::LegalHold(command) => legal_holds::run_legal_hold_command(client, command, output),
     }
 }
 
 fn dispatch_review(client: &ControlClient, command: &ReviewCommand, output: Output) -> CommandResult {
     match command {
-        ReviewCommand::Cases(command) => review::commands::run_review_command(client, command, output),
-        ReviewCommand::Held => review::commands::show_held_content(client, output),
+        ReviewCommand::Cases(command) => review::run_review_command(client, command, output),
+        ReviewCommand::Held => review::show_held_content(client, output),
         ReviewCommand::Waiting => publish::commands::list_waiting_publishes(client, output),
-        ReviewCommand::Contribution(command) => {
-            contributions::commands::run_contribution_command(client, command, output)
-        }
-        ReviewCommand::Plan(command) => plans::commands::show_or_approve_plan(client, command, output),
+        ReviewCommand::Contribution(command) => contributions::run_contribution_command(client, command, output),
+        ReviewCommand::Plan(command) => plans::show_or_approve_plan(client, command, output),
     }
 }
 
 fn dispatch_blocklist(client: &ControlClient, command: &BlocklistCommand, output: Output) -> CommandResult {
     match command {
         BlocklistCommand::Sources(command) => cresset_feeds::commands::run(client, command, output),
-        BlocklistCommand::Benign(command) => benign::commands::run_benign_command(client, command, output),
-        BlocklistCommand::Sites(command) => sites::commands::run_sites_command(client, command, output),
+        BlocklistCommand::Benign(command) => benign::run_benign_command(client, command, output),
+        BlocklistCommand::Sites(command) => sites::run_sites_command(client, command, output),
     }
 }
 
 fn dispatch_peer(client: &ControlClient, command: &PeerCommand, output: Output) -> CommandResult {
     match command {
-        PeerCommand::Restrict(command) => orders::commands::run_peer_command(client, command, output),
+        PeerCommand::Restrict(command) => orders::run_peer_command(client, command, output),
         PeerCommand::List => status::commands::show_peers(client, output),
-        PeerCommand::Impact(arguments) => impact::commands::show_impact_report(client, arguments, output),
-        PeerCommand::Contacts(arguments) => contacts::commands::run_contacts_command(client, arguments, output),
+        PeerCommand::Impact(arguments) => impact::show_impact_report(client, arguments, output),
+        PeerCommand::Contacts(arguments) => contacts::run_contacts_command(client, arguments, output),
     }
 }
 
 fn dispatch_roster(client: &ControlClient, command: &RosterCommand, output: Output) -> CommandResult {
     match command {
-        RosterCommand::Chain(ChainCommand::Import { file }) => {
-            roster::commands::import_officer_file(client, file, output)
-        }
-        RosterCommand::Chain(ChainCommand::Consent(arguments)) => {
-            roster::commands::consent_to_roster(client, arguments, output)
-        }
-        RosterCommand::Chain(ChainCommand::Switch(arguments)) => {
-            roster::commands::switch_chain(client, arguments, output)
-        }
+        RosterCommand::Chain(ChainCommand::Import { file }) => roster::import_officer_file(client, file, output),
+        RosterCommand::Chain(ChainCommand::Consent(arguments)) => roster::consent_to_roster(client, arguments, output),
+        RosterCommand::Chain(ChainCommand::Switch(arguments)) => roster::switch_chain(client, arguments, output),
         RosterCommand::Proposals => cresset_proposals::commands::run(client, output),
         RosterCommand::Crl(CrlCommand::Import { file }) => {
             renewal::commands::import_revocation_list(client, file, output)

@@ -17,8 +17,8 @@ use cresset_hub::lifecycle::enrol::finish::{
 use cresset_hub::lifecycle::enrol::{EnrolError, recovery};
 use cresset_hub::lifecycle::new_token::{self, NewTokenError, move_to_new_token};
 use cresset_hub::lifecycle::recover::{self, HubRecoveryReport, RecoveredOpenings};
+use cresset_hub::lifecycle::renewal::recovery_key::RecoverySupplement;
 use cresset_hub::lifecycle::renewal::request::build_certificate_request;
-use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
 use cresset_hub::log::status::RecoveredEnvelopeCounts;
 use cresset_hub::startup::discover_and_record_current_log;
 use cresset_hub::state::clock::system_clock;

@@ -445,7 +445,6 @@ impl<R> fmt::Debug for PayloadReader<R> {
 
 /// The result of examining an envelope with a revealed key.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum ComplaintFinding<R> {
     /// The revealed key does not match the header's key commitment, so the complaint proves nothing.
     NoEvidence,

@@ -158,7 +158,7 @@ pub struct AlertSendResult {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub queued: Vec<QueuedRecipient>,
     /// Its number in the inbox, whose id is `review-NUMBER`, if it waits for a second person. No hub has it then.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<u64>,
     /// Warnings for the sender, such as fields that policy withheld.
     pub warnings: Vec<String>,

@@ -50,7 +50,7 @@ pub struct AttachmentQuery {
 pub(crate) struct AttachmentList {
     pub(crate) attachments: Vec<AttachmentSummary>,
     /// The `offset` of the next page, if there is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) next: Option<usize>,
 }
 

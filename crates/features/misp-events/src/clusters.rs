@@ -69,7 +69,6 @@ pub struct CustomCluster {
 
 /// Why a pushed cluster is not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ClusterError {
     /// It lacks something that MISP requires.
     #[error("a cluster needs `uuid`, `type`, `value` and a `Galaxy` with its `uuid`")]

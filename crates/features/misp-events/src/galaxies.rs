@@ -284,7 +284,6 @@ fn build_tag(namespace: &str, predicate: &TaxonomyTerm, value: Option<&TaxonomyT
 
 /// Why a taxonomy file is invalid.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum TaxonomyError {
     #[error("not a taxonomy in the form of MISP's `machinetag.json`")]
     Form(#[from] serde_json::Error),

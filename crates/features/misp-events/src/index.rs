@@ -266,7 +266,6 @@ const OF_SERVER: [&str; 7] = ["id", "uuid", "org_id", "orgc_id", "Org", "locked"
 
 /// A part of an [`IndexEntry`]. A small change of an event changes few of them.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[non_exhaustive]
 pub enum IndexPart {
     /// The JSON text of each of the event's fields, in a fixed order.
     #[n(0)]

@@ -155,7 +155,6 @@ fn parse_all_but_long_lists<'a>(event: &Value<'a>) -> Value<'a> {
 
 /// Why an update is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum MergeError {
     /// The input is not a valid event.
     #[error("the change cannot be read")]

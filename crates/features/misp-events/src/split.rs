@@ -14,7 +14,6 @@ const LISTS: [ElementList; 2] = [ElementList::Attributes, ElementList::Objects];
 
 /// An event document, taken apart.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct SplitEvent<'a> {
     /// The document with empty lists of attributes and objects.
     pub outline: Vec<u8>,
@@ -25,7 +24,6 @@ pub struct SplitEvent<'a> {
 
 /// An attribute or object that is listed directly in its event.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct EventMember<'a> {
     /// The list that contains it.
     pub list: ElementList,

@@ -222,7 +222,6 @@ fn matches_wildcard_pattern(pieces: &[String], value: &str) -> bool {
 
 /// Why a search is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum CriteriaError {
     #[error("too many search terms: split the search")]
     TooMany,

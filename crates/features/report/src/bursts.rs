@@ -39,7 +39,7 @@ pub struct Burst {
     /// The display name.
     pub name: String,
     /// The label in the report's language, unless that is the English one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
     /// The identifier behind `name`, such as a country code.
     #[serde(skip)]

@@ -26,13 +26,13 @@ pub struct Report {
     /// The console's base URL, for links from counts to their objects.
     pub console: Option<String>,
     /// The language of the hub's texts, unless it is English.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub language: Option<String>,
     /// The time zone in which warnings and withdrawals are dated, if the reader has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<String>,
     /// The operator's catalogue for the language. Only the control route sends it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) catalogue: Option<String>,
     #[serde(skip)]
     pub(crate) locale: Locale,

@@ -371,7 +371,7 @@ pub struct ListedObject {
     /// The country of the sharing hub, or `None` if it is anonymous.
     pub country: Option<String>,
     /// The origin if imported from another consortium, such as `FI in north`. `country` is then the importing hub's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
     /// The name of its format.
     pub format: String,

@@ -45,7 +45,7 @@ pub struct StreamStatus {
     #[serde(default, with = "cresset_gateway::problem_text")]
     pub error: Option<Problem>,
     /// Index fields whose mapping prevents rule matches.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub mapping: Option<String>,
 }
 

@@ -47,7 +47,7 @@ pub struct BenignEntry {
     /// When it stops applying.
     pub expires: Option<u64>,
     /// The SHA-256 of a list's file.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
 }
 

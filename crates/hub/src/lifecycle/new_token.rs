@@ -17,7 +17,7 @@ use cresset_token::{HandoverKeyStore, KeyStore, KeyStoreError};
 use thiserror::Error;
 
 use super::renewal::connection_keys::load_tls_keys;
-use super::renewal::supplement::RecoverySupplement;
+use super::renewal::recovery_key::RecoverySupplement;
 use crate::config::HubConfig;
 use crate::log::{events, log_keys};
 use crate::state::backend::StorageBackend;
@@ -26,7 +26,6 @@ use crate::state::escrow::{EscrowError, EscrowSeal, EscrowedKeys};
 use crate::state::shared_keys::StandbyKeySync;
 
 /// What the operator takes away from [`move_to_new_token`].
-#[non_exhaustive]
 pub struct PreparedRecovery {
     /// The request for the officers.
     pub request: RecoveryRequest,
@@ -140,7 +139,6 @@ fn ensure_signing_keys_and_build_request(
 
 /// Why a hub cannot recover with the configured token.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum NewTokenError {
     /// An ordinary recovery was tried with another token.
     #[error("the token is another one than this hub's, so it can neither decrypt its data nor sign for it")]

@@ -3,9 +3,8 @@
 //! A row marks each repair as done. It is written last, so an interrupted repair runs again, and so does one that a restored backup
 //! lacks. The layout of the database is migrated before these, when the store is opened.
 
-pub(crate) mod holds;
 pub(crate) mod refusals;
-mod submissions;
+pub(crate) mod waiting_room;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,11 +31,11 @@ const MIGRATIONS: [Migration; 7] = [
     Migration { marker: Table::RefusalsRevisited, repair: Repair::InBackground(requeue_refusals) },
     Migration {
         marker: Table::HoldsMoved,
-        repair: Repair::AtStart(|migrator| holds::move_to_waiting_room(&migrator.publisher)),
+        repair: Repair::AtStart(|migrator| waiting_room::move_holds(&migrator.publisher)),
     },
     Migration {
         marker: Table::SubmissionsMoved,
-        repair: Repair::AtStart(|migrator| submissions::move_to_waiting_room(&migrator.publisher)),
+        repair: Repair::AtStart(|migrator| waiting_room::move_submissions(&migrator.publisher)),
     },
 ];
 

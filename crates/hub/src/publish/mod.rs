@@ -66,8 +66,7 @@ pub use self::plan::saved_plan::{self, ApprovedPlan, replan_and_require_unchange
 pub use self::request::PublishDocument;
 pub use self::revise::policy_change::PolicyEffects;
 pub use api::contributions::NewContribution;
-pub use api::gateways::{DraftBase, KnownVersion};
-pub use api::owners::OwnershipClaim;
+pub use api::gateways::{DraftBase, KnownVersion, OwnershipClaim};
 pub use api::{feed, file, submit};
 pub(crate) use commit::execute::check_quality;
 pub use commit::execute::execute_plans;
@@ -75,7 +74,7 @@ pub use derived::may_quote;
 pub use error::{InputError, InputErrorKind, PublishError};
 pub use locks::{ObjectLockGuard, ObjectLocks};
 pub(crate) use plan::saved_plan::build_plan_file;
-pub use release::{report, unconfirmed, waiting};
+pub use release::{forecast, report, waiting};
 pub use revise::republish::MarkingAnswers;
 pub use versions::history;
 

@@ -15,10 +15,10 @@ pub struct PublishResponse {
     /// Per object of the document.
     pub objects: Vec<PublishedObject>,
     /// The plan file, if a dry run requested it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub plan: Option<EncodedPlanFile>,
     /// Present if the publish is on hold.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<HoldResponse>,
 }
 
@@ -89,7 +89,7 @@ pub struct PublishedObject {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<String>,
     /// Its number in the inbox, whose id is `review-NUMBER`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting: Option<u64>,
     pub units: usize,
     /// What each other hub gets.
@@ -102,7 +102,7 @@ pub struct PublishedObject {
     /// Leaf of the decision record; `None` for a dry run.
     pub release: Option<LeafPosition>,
     /// Why nothing of it was released although the plan allows it; the document's other objects are not affected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
     /// Units that wait for review: `cresset review list`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -116,10 +116,10 @@ pub struct PublishedObject {
     /// Warnings of parser and policy, for people.
     pub warnings: Vec<String>,
     /// What the operator's `label` and `distribution` changed, as the auditor reads it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub overridden: Option<String>,
     /// Why no other hub gets anything of it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub not_released: Option<NotReleasedReason>,
     /// Hubs that hold an earlier version and get nothing of this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -131,10 +131,10 @@ pub struct PublishedObject {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub affected: Vec<AffectedObject>,
     /// The number of its inputs, if it is a derived object.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub inputs: Option<usize>,
     /// How it differs from the last edition, if it is a feed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub feed: Option<FeedChange>,
 }
 
@@ -160,7 +160,7 @@ pub struct FeedChange {
     #[serde(flatten)]
     pub counts: FeedCounts,
     /// Why it would need confirmation, if it was published without one because it restricts the last edition.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub doubt: Option<String>,
 }
 
@@ -396,7 +396,7 @@ pub struct HoldResponse {
     /// Countries of the hubs that will get something.
     pub recipients: Vec<String>,
     /// Why it will not be released.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
 }
 

@@ -42,8 +42,6 @@ pub struct ReviewQueue {
     pub log: Arc<LocalLog>,
     /// Deadline and size limit.
     pub config: ReviewConfig,
-    /// Drafts of gateway accounts.
-    pub drafts: Arc<dyn GatewayDrafts>,
     pub(crate) index: parking_lot::Mutex<Option<WaitingIndex>>,
 }
 
@@ -188,10 +186,4 @@ pub fn count_backlog(queue: &ReviewQueue) -> Result<ReviewBacklog, StoreError> {
 
 pub fn case_deadline(queue: &ReviewQueue, case: &ReviewQueueCase) -> UnixSeconds {
     UnixSeconds(case.opened_at().0.saturating_add(queue.config.due))
-}
-
-/// Objects that gateway accounts are editing. Their authors choose the distribution, so it raises no review question.
-pub trait GatewayDrafts: Send + Sync {
-    /// Whether an account has, or may have, a contribution to this object.
-    fn may_have_draft(&self, object: &ObjectUuid) -> bool;
 }

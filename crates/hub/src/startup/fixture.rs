@@ -38,7 +38,6 @@ use crate::ingest::{ArrivalRoute, IngestOutcome, ReceivedEnvelope, receive_envel
 use crate::lifecycle::enrol::{EnrolmentParams, build_designation_evidence, build_request_with_key_supply};
 use crate::log::LocalLog;
 use crate::membership::MembershipError;
-use crate::review::GatewayDrafts;
 use crate::review::quality::QualityChecks;
 use crate::state::clock::MonotonicClock;
 use crate::state::data_dir::DataDir;
@@ -263,7 +262,6 @@ fn start_unsigned<'a>(
         detectors: Detectors::default(),
         asset_source: Box::new(Arc::clone),
         checks: QualityChecks::load(&config.publish).unwrap(),
-        drafts: Arc::new(NoDrafts),
     };
     Box::pin(async move { HubServices::start(config, setup).await.unwrap() })
 }
@@ -273,14 +271,6 @@ impl Deref for TestHub {
 
     fn deref(&self) -> &TestConsortium {
         &self.consortium
-    }
-}
-
-struct NoDrafts;
-
-impl GatewayDrafts for NoDrafts {
-    fn may_have_draft(&self, _: &ObjectUuid) -> bool {
-        false
     }
 }
 

@@ -72,7 +72,7 @@ pub(super) fn reapply_withdrawals_and_erasures(services: &HubServices) -> Result
 /// Stops the publishes on hold and ends the console's sessions, because either may have been ended after the backup.
 pub(super) fn end_holds_and_sessions(store: &Store) -> Result<(), StoreError> {
     crate::review::stop_restored_entries(store)?;
-    crate::migrate::holds::stop_restored_holds(store)?;
+    crate::migrate::waiting_room::stop_restored_holds(store)?;
 
     let sessions = Table::ConsoleSessions.open(store);
     sessions.commit_removals(sessions.list_names("")?)

@@ -39,8 +39,8 @@ use crate::missed::MissedUpdateService;
 use crate::policy::PolicyService;
 use crate::publish::{AssetSource, PublishSecrets, Publisher, PublisherParts};
 use crate::quarantine::QuarantineFilter;
+use crate::review::ReviewQueue;
 use crate::review::quality::QualityChecks;
-use crate::review::{GatewayDrafts, ReviewQueue};
 use crate::sightings::SightingService;
 use crate::sites::SiteDeclarationService;
 use crate::state::backend::StorageBackend;
@@ -189,7 +189,7 @@ fn build_publisher(
     secret: &DataKey,
     dependencies: HubDependencies,
 ) -> Result<Arc<Publisher>, StartError> {
-    let HubDependencies { formats, detectors, asset_source, checks, drafts, .. } = dependencies;
+    let HubDependencies { formats, detectors, asset_source, checks, .. } = dependencies;
     let me = log.me;
     let store = &log.store;
 
@@ -202,7 +202,6 @@ fn build_publisher(
         store: store.clone(),
         log: log.clone(),
         config: config.review.clone(),
-        drafts,
         index: Default::default(),
     });
 
@@ -315,8 +314,6 @@ pub struct HubDependencies {
     pub asset_source: AssetSource,
     /// Quality checks before a release.
     pub checks: QualityChecks,
-    /// The unpublished drafts of gateway accounts.
-    pub drafts: Arc<dyn GatewayDrafts>,
 }
 
 /// The services of a running hub. Only the code that wires them holds this value; everything else gets the services that it needs.

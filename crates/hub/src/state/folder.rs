@@ -247,7 +247,6 @@ pub(super) fn make_io_error_mapper(path: &Path) -> impl Fn(std::io::Error) -> Da
 
 /// Why the hub's files cannot be used.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum DataDirError {
     /// A file that enrolment writes is not there.
     #[error("`{}` is missing\nhint: enrol this hub first (cresset hub enrol request, cresset hub enrol finish)", path.display())]

@@ -56,7 +56,6 @@ impl OperatorHubBlock {
 /// An order to set aside what a hub has logged since a time.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-#[non_exhaustive]
 pub struct HubQuarantine {
     #[n(0)]
     pub hub: HubId,

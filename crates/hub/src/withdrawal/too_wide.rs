@@ -15,7 +15,7 @@ use crate::catalog::views::{ReleasedView, reorder_container_first};
 use crate::catalog::{ChangeKind, Follower};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
-use crate::publish::release::unconfirmed::UnconfirmedWithdrawal;
+use crate::publish::release::forecast::UnconfirmedWithdrawal;
 use crate::publish::versions::narrowing;
 use crate::tables::Table;
 

@@ -30,7 +30,6 @@ pub struct FileImportOptions<'a> {
 
 /// The publisher's options for importing an indicator list.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ListOptions {
     /// Overrides for the meaning of columns.
     pub columns: Vec<ColumnChoice>,

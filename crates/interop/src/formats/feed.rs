@@ -80,7 +80,6 @@ impl FeedOptions {
 
 /// What a column meant in an edition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FeedColumn {
     /// Its header in lower case, or its number if it has none.
     pub name: String,
@@ -97,7 +96,6 @@ pub struct FeedColumn {
 /// What a column does to a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum ColumnEffect {
     Indicators,
     /// It has the values of an abuse report, which may be victims'.
@@ -166,7 +164,6 @@ pub fn has_expired(unit: &Unit, now: u64) -> bool {
 
 /// What the importer tells the hub about an edition. It is not published.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FeedHeader {
     pub name: String,
     /// Whether the file is text without a line break at its end, as a cut-off download is.
@@ -190,7 +187,6 @@ pub struct FeedHeader {
 
 /// What has become of an edition's text that is not understood.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum UnreadText {
     /// Its publisher has read it, and nothing in the edition waits for a label.
     Confirmed,
@@ -249,7 +245,6 @@ struct ListAttribute<'a> {
 
 /// An edition with its UUIDs.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Edition {
     /// The name, and how the file ended.
     pub header: FeedHeader,

@@ -25,7 +25,6 @@ pub const INTELMQ_MEDIA_TYPE: &str = "application/vnd.cresset.intelmq+json";
 
 /// Which transfers may carry the objects of a format out of their consortium.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TransferScope {
     /// No transfer: the objects hold keys, or are meaningful only within the consortium.
     Nowhere,
@@ -37,7 +36,6 @@ pub enum TransferScope {
 
 /// How the objects of a format are presented to readers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FormatCategory {
     /// Objects that are listed, searched, counted and exported.
     Content,
@@ -314,7 +312,6 @@ pub struct CorrectedDocument {
 
 /// Why a correction has to be made at the source.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum CorrectionError {
     /// The document does not parse.
     #[error("invalid JSON")]

@@ -249,7 +249,6 @@ pub type EncodedGroupElement = [u8; 32];
 
 /// A private matching message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MatchMessage {
     pub id: ObjectUuid,
     /// When it was written, by its sender's clock.
@@ -292,7 +291,6 @@ pub enum MatchBody {
 
 cresset_protocol::states! {
     /// Why a hub refuses a query.
-    #[non_exhaustive]
     MatchRejectionReason {
         /// The asker has used up its quota for the day.
         Quota = "quota",

@@ -21,7 +21,6 @@ pub struct Loss {
 
 /// An error in parsing a document.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum ParseError {
     /// The input is not strict JSON, or exceeds a limit.
     #[error("invalid JSON")]
@@ -60,7 +59,6 @@ pub enum ParseError {
 
 /// An error in rebuilding a document from a view.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum RebuildError {
     /// A view of another format.
     #[error("cannot rebuild a view of media type `{0}`")]
@@ -98,7 +96,6 @@ pub struct JsonError {
 
 /// The kind of a JSON parse error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum JsonErrorKind {
     /// The document exceeds the object size limit.
     #[error("document exceeds {OBJECT_BYTES_MAX} bytes")]
@@ -144,7 +141,6 @@ pub enum JsonErrorKind {
 /// Why a file, or a part of it, could not be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error, Encode, Decode)]
 #[cbor(index_only)]
-#[non_exhaustive]
 pub enum ExtractionError {
     /// It needs a password or a key.
     #[error("it is encrypted")]
@@ -244,7 +240,6 @@ impl Position {
 
 /// Why a file was rejected. Displays the cause and position.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub struct IntakeError {
     /// What is wrong.
     pub cause: String,

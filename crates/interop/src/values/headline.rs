@@ -24,7 +24,6 @@ pub struct Headline<'p> {
 
 /// What a search looks for in headlines.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum HeadlineQuery {
     /// A phrase. A single word also matches a part that a capital letter sets off.
     Words(Phrase),

@@ -10,7 +10,6 @@ pub type Fingerprint = [u8; 16];
 
 /// A problem that was resolved in the most restrictive way, and that the publisher should fix.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum Warning {
     /// Two labels of one scheme on one element.
     #[error("several {scheme} labels on one {place}: the strictest applies")]

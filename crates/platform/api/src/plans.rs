@@ -43,7 +43,7 @@ pub struct PlanResponse {
     #[serde(default)]
     pub fits: bool,
     /// Why the plan can no longer be executed. Without the document, only policy and roster changes are detected.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub outdated: Option<String>,
 }
 

@@ -169,7 +169,7 @@ pub struct TargetStatus {
     /// Since when every attempt has failed, in POSIX seconds.
     pub failing_since: Option<u64>,
     /// For a list: what became of the rows of the last edition that the hub accepted from it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub feed: Option<FeedCounts>,
 }
 

@@ -7,7 +7,6 @@ use crate::leaves::leaf::LeafKind;
 /// The kind of a log record. Codes below 32 equal the leaf kind; all other records use PRIVATE leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
-#[non_exhaustive]
 pub enum RecordKind {
     /// The first leaf of a log, written twice.
     Genesis = 1,

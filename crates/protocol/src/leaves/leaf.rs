@@ -16,7 +16,6 @@ pub const LEAF_BYTES: usize = 80;
 
 /// The publicly visible kind of a leaf. PRIVATE hides the record kind, which only the leaf's share reveals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub enum LeafKind {
     /// First leaf of a log: its manifest. Written twice, so that no inclusion path is empty.
     Genesis,

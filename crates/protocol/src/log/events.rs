@@ -17,7 +17,6 @@ const EVENTS_KEY: u64 = 1000;
 /// Something that happened at the hub itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(flat)]
-#[non_exhaustive]
 pub enum HubEvent {
     /// A range of the activity record was sealed.
     #[n(0)]
@@ -79,7 +78,6 @@ pub enum HubEvent {
 /// An operator's order about another hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
-#[non_exhaustive]
 pub enum PeerOrder {
     #[n(0)]
     Block,
@@ -96,7 +94,6 @@ pub enum PeerOrder {
 /// The kinds of actions that are counted for auditors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
-#[non_exhaustive]
 pub enum ActionKind {
     /// An account, its rights or its keys changed.
     #[n(0)]

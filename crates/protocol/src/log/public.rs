@@ -228,7 +228,6 @@ pub enum EraseCause {
 
 /// The decoded record of a public leaf, with one variant per leaf kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum PublicShare {
     Genesis(GenesisShare),
     KeyEpoch(KeyEpochShare),

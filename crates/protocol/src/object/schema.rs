@@ -158,7 +158,6 @@ impl BitOr for FieldRoles {
 
 /// How a unit relates to the values in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum UnitRole {
     /// An indicator such as an IP address. Its marking applies wherever that value appears in the object.
     Indicator,
@@ -204,7 +203,6 @@ impl ValueType {
 
 /// Kinds of value, as far as search or the detectors treat them differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum ValueKind {
     /// An IP address or network.
     IpAddress,

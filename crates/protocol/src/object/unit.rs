@@ -134,7 +134,6 @@ pub fn path_keys(path: &[PathStep]) -> impl DoubleEndedIterator<Item = &str> {
 /// The kind of element that a unit represents in its native format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
-#[non_exhaustive]
 pub enum UnitKind {
     /// The container's own fields.
     #[n(0)]

@@ -223,7 +223,6 @@ const SIGNING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Why the newest checkpoint is not signed and stored. The writer keeps trying.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SigningFault {
     /// The token returned an error or a wrong signature, or has not answered.
     Token,

@@ -154,7 +154,6 @@ const SIGHTED_MAX: usize = 32;
 
 /// What the writer's latest commits changed. After a change of writer, everything counts as changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ReplicaChanges {
     /// The change feed has grown.
     pub objects: bool,

@@ -310,7 +310,7 @@ fn parse_objects(
 /// Applies the operator's options to a document's own publish options.
 fn build_dry_run_query(base: &PublishQuery, options: &ReleaseOptions) -> PublishQuery {
     let join = |names: &[String]| if names.is_empty() { None } else { Some(names.join(",")) };
-    
+
     // A version that names nobody would inherit the very recipients that its author has just unticked.
     let had_recipients = base.to.iter().chain(&base.group).any(|names| !names.is_empty());
     let lifts_recipients = had_recipients && !base.only && options.to.is_empty() && options.groups.is_empty();

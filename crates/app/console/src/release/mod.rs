@@ -1,6 +1,5 @@
 //! Releasing: a document becomes a plan, which its author reads and confirms. What then waits has a page on which it is settled.
 
-mod decision_form;
 mod item;
 mod options_form;
 mod plan;
@@ -16,8 +15,7 @@ use self::options_form::ReleaseFormChoices;
 use crate::navigation;
 use crate::operations::{Operations, OperatorServices, plan_path};
 
-pub(crate) use self::decision_form::{DecisionCard, submit_decision};
-pub(crate) use self::item::render_tlp_red_prompt;
+pub(crate) use self::item::{DecisionCard, render_tlp_red_prompt, submit_decision};
 pub(crate) use self::options_form::read_stored_options;
 
 pub(crate) fn routes(operations: &OperatorServices) -> Router {

@@ -98,7 +98,7 @@ pub struct BackupRequest {
     /// Absolute path. The backup is incremental if the directory has earlier ones.
     pub directory: String,
     /// If this backup is good, then delete those that are older than this many seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_s: Option<u64>,
 }
 
@@ -126,7 +126,7 @@ pub struct BackupResponse {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rolled_back: Vec<String>,
     /// The result of `keep_s`. If that was given and this is absent, a warning says why.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub pruned: Option<PrunedBackups>,
 }
 

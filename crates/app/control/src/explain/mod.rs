@@ -23,7 +23,9 @@ use cresset_hub::publish::request::{Lane, PublishQuery};
 use cresset_hub::publish::response::UnitLabel;
 use cresset_hub::publish::{self, PlannedPublish, Publisher};
 use cresset_hub::text::format_utc_time;
-use cresset_policy::explain::{SuggestedChange, SuggestionBudget, why_not, DecisionExplanation, RuleExplanation, explain};
+use cresset_policy::explain::{
+    DecisionExplanation, RuleExplanation, SuggestedChange, SuggestionBudget, explain, why_not,
+};
 use cresset_policy::release::ReleaseAudit;
 use cresset_policy::{Engine, Outcome, PolicyBundle};
 use cresset_protocol::ids::{GroupId, ObjectUuid};
@@ -154,7 +156,7 @@ pub struct ExplainedUnits {
     /// Whether the hub gets them.
     pub released: bool,
     /// Time of the release decision, in POSIX seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub decided_at: Option<u64>,
     /// The matching rules, with the deciding rule first.
     pub reasons: Vec<ExplainedRule>,
@@ -171,7 +173,7 @@ pub struct ExplainedRule {
     /// The rule's description.
     pub words: String,
     /// Article of the consortium agreement.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub clause: Option<String>,
     /// `baseline`, `consortium` or `national`.
     pub layer: String,

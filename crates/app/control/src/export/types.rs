@@ -24,25 +24,25 @@ pub struct ExportRequest {
     /// Absolute path of a directory, or with `archive` a file, that does not exist yet.
     pub directory: String,
     /// Generation of the own log whose private records are exported; the current one if absent.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub generation: Option<u32>,
     /// Write one tar file with a README.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub archive: bool,
     /// Leave out private records before this Unix time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
     /// Leave out private records after this Unix time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
     /// Leave out private records that concern none of these hubs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hubs: Vec<String>,
     /// First wait up to this many seconds for the log's current leaves to be confirmed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub wait_s: Option<u64>,
     /// Add the titles of the objects whose releases the bundle shows.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub titles: Option<TitleSelection>,
 }
 

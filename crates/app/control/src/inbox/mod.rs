@@ -5,7 +5,6 @@ mod decide;
 mod queue;
 mod room;
 mod store;
-mod tally;
 pub mod types;
 
 use std::sync::Arc;
@@ -30,10 +29,9 @@ use self::types::{Inbox, InboxChange, InboxDecision, InboxEntry, InboxQuery, Set
 
 pub use self::decide::{Decider, find_verdict, require_replaceable};
 pub(crate) use self::queue::operator_principal;
-pub use self::queue::{NOTE_CHARS_MAX, WorkQueue, find_user_name, item_not_found_error};
+pub use self::queue::{NOTE_CHARS_MAX, UnreadPage, WorkQueue, find_user_name, item_not_found_error};
 pub use self::room::{OpenedItem, WaitingRoom};
 pub use self::store::HandoverStore;
-pub use self::tally::UnreadPage;
 
 const SWEEP_PERIOD: Duration = Duration::from_secs(600);
 

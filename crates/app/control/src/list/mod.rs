@@ -475,7 +475,7 @@ pub struct ListedObject {
     pub country: String,
     pub domain: String,
     /// For an object from another consortium: its origin, as `COUNTRY in PARTNER`. `country` is then the importing hub's.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
     /// The strictest label among its units; empty once it is erased.
     pub tlp: String,

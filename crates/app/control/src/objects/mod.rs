@@ -239,7 +239,7 @@ pub struct ObjectResponse {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub derived_from: Vec<ObjectInput>,
     /// The origin of an object imported from another consortium. The summary then names the hub that imported it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub transferred: Option<TransferOrigin>,
 }
 
@@ -270,7 +270,7 @@ pub struct ObjectValue {
     /// Its label.
     pub tlp: String,
     /// Its shortened comment.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub comment: Option<String>,
 }
 

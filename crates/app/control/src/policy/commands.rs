@@ -26,8 +26,7 @@ use serde_json::{Map, Value};
 use super::{AdoptPolicyRequest, BundleText, PolicyResponse, PreviewRequest, PreviewResponse, RollbackRequest, text};
 use crate::documents::{FileOptions, ValidatedFiles};
 use crate::explain::{self, ExplainQuery, ExplainResponse};
-use crate::impact::commands::ImpactArguments;
-use crate::impact::{self, ImpactResponse};
+use crate::impact::{self, ImpactArguments, ImpactResponse};
 
 #[derive(Debug, Subcommand)]
 pub enum PolicyCommand {
@@ -181,7 +180,7 @@ pub fn run_policy_command<E: From<CommandError>>(
             output.print_success(&answer, explain::text::render_suggestions)
         }
         PolicyCommand::WhatGot(arguments) => {
-            let releases = impact::commands::fetch_releases_made_to_hub(&client()?, arguments)?;
+            let releases = impact::fetch_releases_made_to_hub(&client()?, arguments)?;
             output.print_success(&releases, render_releases)
         }
     };
@@ -312,7 +311,7 @@ fn render_releases(answer: &ImpactResponse) -> String {
         let what = format!("{} in {}", pluralise_count(objects, "object"), pluralise_count(releases.len(), "release"));
         format!("{country} {domain} received {what} from this hub since {since}.\n\n{}", table.render())
     };
-    text + &impact::commands::render_caveats(answer)
+    text + &impact::render_caveats(answer)
 }
 
 fn check_policy_files(arguments: &PolicyCheckArguments, output: Output) -> CommandResult {

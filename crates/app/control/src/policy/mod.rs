@@ -266,10 +266,10 @@ pub struct PolicyResponse {
     /// The baseline, consortium and national bundles, where present.
     pub bundles: Vec<BundleText>,
     /// The policy error that blocks all releases, if any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub fault: Option<String>,
     /// If the change awaits a second user's approval: the deadline, in POSIX seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub second_word_until: Option<u64>,
     /// After a change: what waits in the inbox because of it.
     #[serde(default)]
@@ -291,7 +291,7 @@ pub struct PreviewResponse {
     pub effects: Effects,
     /// The number of own objects that were decided again.
     pub examined: usize,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
 
@@ -310,7 +310,7 @@ pub struct BundleName {
     /// Digest, hexadecimal.
     pub digest: String,
     /// Its layer, name and version; absent if the bundle is no longer stored.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub title: Option<BundleTitle>,
 }
 
@@ -333,14 +333,14 @@ pub struct PolicyHistoryResponse {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PolicyChange {
     /// Index of its log entry; absent until that is written.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
     /// When, POSIX seconds.
     pub at: u64,
     /// Its bundles, baseline first.
     pub bundles: Vec<BundleName>,
     /// The operator who made the change, and why; absent if a roster or another program version caused it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<OperatorAttribution>,
 }
 

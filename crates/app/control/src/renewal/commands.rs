@@ -10,7 +10,7 @@ use cresset_api::client::ControlClient;
 use cresset_api::{CommandError, CommandResult, Output, Table, files};
 use cresset_crypto::EncryptionKeyPair;
 use cresset_hub::lifecycle::enrol::recovery::{self, RecoveryError};
-use cresset_hub::lifecycle::renewal::supplement::RecoverySupplement;
+use cresset_hub::lifecycle::renewal::recovery_key::RecoverySupplement;
 use cresset_hub::text::format_utc_time;
 use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
 use cresset_protocol::log::manifest::LogManifest;

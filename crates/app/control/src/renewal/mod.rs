@@ -205,13 +205,13 @@ pub struct KeyRenewalResponse {
     /// keys.
     pub supplement: Option<String>,
     /// With a new recovery key: the log's manifest in hexadecimal, for the new recovery file.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub manifest: Option<String>,
     /// After a leak: the fingerprint of the new key for transfers, if the hub had one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub transfer_key: Option<String>,
     /// After a leak: the fingerprint of the CSAF provider's new key, if the hub had one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub csaf_key: Option<String>,
 }
 

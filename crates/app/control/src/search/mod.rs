@@ -313,7 +313,7 @@ pub struct ValueSearchResult {
     pub reported_by: Vec<String>,
     /// The number of independent sources among those hubs' objects. Only if one value is searched, several hubs have it,
     /// and the objects are not very large.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub sources: Option<usize>,
     /// Whether more objects may match.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -329,7 +329,7 @@ pub struct FoundObject {
     #[serde(skip)]
     pub hub: Option<HubId>,
     /// For an object from another consortium: its origin, as `COUNTRY in PARTNER`. The summary names the importing hub.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub imported_from: Option<String>,
     pub title: String,
     /// Whether it has exercise data; absent if not.
@@ -398,7 +398,7 @@ pub struct BlockListExplanation {
     /// Whether the lists block the value, as a look-up says.
     pub listed: bool,
     /// The entry that blocks it, if that is not the value itself.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub entry: Option<String>,
     /// Why the allowlist of benign values excludes it, regardless of reports.
     pub guard: Option<String>,

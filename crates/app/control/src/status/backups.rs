@@ -24,7 +24,6 @@ const MARKER_PREFIX: &str = "failed-backup-";
 /// A stage of `backup --verify`. Each has its own marker for each backup directory, so that no other check can hide a
 /// failure.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum VerificationStage {
     /// Every file is there and unchanged.
     Digests,

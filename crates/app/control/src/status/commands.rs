@@ -87,7 +87,7 @@ fn render_status(answer: &StatusResponse) -> String {
     table.add_row(["peers", &format!("{} connected, {} leaves behind", answer.peers, answer.lag)]);
 
     add_workload_rows(&mut table, answer);
-    for line in &history::commands::format_progress_lines(&answer.history) {
+    for line in &history::format_progress_lines(&answer.history) {
         table.add_row(["history", line]);
     }
     for connector in &answer.targets {

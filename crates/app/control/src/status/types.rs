@@ -50,7 +50,7 @@ pub struct PeersResponse {
     /// Every other hub of the roster.
     pub peers: Vec<PeerResponse>,
     /// Whose clock is wrong, if the clocks differ.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_warning: Option<String>,
 }
 
@@ -66,12 +66,12 @@ pub struct PeerResponse {
     /// Its membership.
     pub standing: PeerStatus,
     /// The start of its quarantine, in POSIX seconds, if one is in force.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub quarantined_since: Option<u64>,
     /// Whether it is connected.
     pub connection: PeerConnectionState,
     /// Since when an active hub has had no session, in POSIX seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub away_since: Option<u64>,
     /// Size of this hub's mirror of its log.
     pub mirrored: u64,
@@ -87,13 +87,13 @@ pub struct PeerResponse {
     /// Highest wire version that both hubs support; absent if they have not connected since the start.
     pub wire_version: Option<u16>,
     /// This hub's last attempt to connect to it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_dial: Option<LastDial>,
     /// The country of the hub that carries the session, if it is not direct.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub carrier: Option<String>,
     /// Its clock minus this hub's; absent without a session.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_offset_s: Option<i64>,
 }
 
@@ -233,7 +233,7 @@ pub struct StatusResponse {
     #[serde(default)]
     pub clock_unconfirmed_s: u64,
     /// On PostgreSQL: the primary server, and this process's epoch, which rises with each takeover.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub database: Option<String>,
     /// POSIX seconds of the last good backup.
     #[serde(default)]

@@ -232,10 +232,10 @@ pub struct AttachmentSummary {
     /// Bytes of the content that are at this hub.
     pub bytes_here: u64,
     /// Why the fetch waits or has failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
     /// How an operator can fix `problem`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }
 

@@ -24,13 +24,13 @@ use cresset_gateway::connector::{
     Connector, ConnectorFailure, ConnectorHandle, ConnectorSchedule, Downloader, KeyFile, StepProgress, StepTrigger,
     is_mass_loss,
 };
-use cresset_hub::publish::submit::ReleaseRequest;
 use cresset_gateway::{ConnectorDirection, GatewayContext, HubInfo};
 use cresset_hub::catalog::ownership::derive_source_organisation_id;
 use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::intake::IntakeOptions;
 use cresset_hub::publish::response::PublishResponse;
+use cresset_hub::publish::submit::ReleaseRequest;
 use cresset_hub::publish::{OwnershipClaim, Publisher};
 use cresset_hub::tables::{Table, TableRows};
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest, Withdrawals};

@@ -51,10 +51,10 @@ pub struct SyncReport {
     #[serde(default)]
     pub sightings: usize,
     /// The error that ended the run early.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// What to do next.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
     /// The delay from the server's `Retry-After` header.
     #[serde(skip)]
@@ -80,9 +80,9 @@ pub struct ConnectionTest {
     /// Problems with the server's setup, such as onward links.
     pub warnings: Vec<String>,
     /// Why the test failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// What to do next.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }

@@ -15,9 +15,8 @@ use cresset_protocol::object::cti::CtiObject;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
 
-use super::contribution::DraftLayout;
 use super::head::{DraftElement, DraftHead, DraftTerms, NO_POSITION, NewChunk, can_match_only_elements};
-use super::queue::NewDocument;
+use super::queue::{DraftLayout, NewDocument};
 use super::{Contribution, ContributionEntry, ContributionStatus, Contributions, Result};
 
 /// An event's own fields and some of its elements, marked as in the whole draft.

@@ -6,14 +6,13 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::Arc;
 
 use cresset_gateway::HubInfo;
 use cresset_gateway::storage::DocumentQueue;
 use cresset_hub::access::{AccountId, RemovedVersion};
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::{PublishDocument, Publisher};
-use cresset_hub::review::GatewayDrafts;
 use cresset_interop::Format;
 use cresset_interop::misp::MispFormat;
 use cresset_misp_events::PackedEvent;
@@ -339,24 +338,5 @@ pub(crate) struct EventLock {
 impl Drop for EventLock {
     fn drop(&mut self) {
         self.locks.lock().remove(&self.event);
-    }
-}
-
-/// Holds the contributions weakly, because they hold the publisher, which holds the review queue.
-#[derive(Default)]
-pub struct DraftLookup(OnceLock<Weak<Contributions>>);
-
-impl DraftLookup {
-    /// Connects the lookup. Until then, it assumes that any object may have a contribution.
-    pub fn attach(&self, contributions: &Arc<Contributions>) {
-        self.0.get_or_init(|| Arc::downgrade(contributions));
-    }
-}
-
-impl GatewayDrafts for DraftLookup {
-    fn may_have_draft(&self, object: &ObjectUuid) -> bool {
-        let contributions = self.0.get().and_then(Weak::upgrade);
-        !contributions
-            .is_some_and(|all| all.queue.list_entries_for_event(object).is_ok_and(|entries| entries.is_empty()))
     }
 }

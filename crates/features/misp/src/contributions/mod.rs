@@ -3,11 +3,9 @@
 //! There is one entry for each event and organisation. It outlives publication, because only the organisation that submitted an event
 //! may change it. A draft reserves nothing: the first to publish a UUID owns it.
 
-mod contribution;
 mod documents;
 mod head;
 mod lifecycle;
-mod owners;
 mod queue;
 mod review;
 #[cfg(test)]
@@ -15,8 +13,9 @@ mod tests;
 
 pub(crate) use self::documents::{DraftPart, DraftPatch};
 pub(crate) use self::lifecycle::EventLock;
-pub use self::lifecycle::{Contributions, DraftLookup, PublishedDocument};
-pub(crate) use contribution::Result;
-pub use contribution::{Contribution, ContributionEntry, ContributionError, ContributionStatus, DraftLayout};
-pub(crate) use owners::ownership_claim;
-pub use queue::ContributionQueue;
+pub use self::lifecycle::{Contributions, PublishedDocument};
+pub(crate) use queue::Result;
+pub use queue::{
+    Contribution, ContributionEntry, ContributionError, ContributionQueue, ContributionStatus, DraftLayout,
+};
+pub(crate) use review::ownership_claim;

@@ -167,7 +167,6 @@ impl DeliveredVersions {
 }
 
 /// A view with its salts, redacted for a transfer. Only a [`TransferReader`] creates one.
-#[non_exhaustive]
 pub struct VerifiableView {
     /// The publication metadata that the payload verifies against. It has the payload's marking and lists no parents.
     pub share: PublishShare,

@@ -10,10 +10,9 @@ mod error;
 mod expired_keys;
 pub(crate) mod issuing_service;
 pub mod listing;
-pub(crate) mod recovery_key;
+pub mod recovery_key;
 pub mod request;
 mod state;
-pub mod supplement;
 #[cfg(test)]
 mod tests;
 

@@ -19,7 +19,7 @@ use super::connection_keys::{
     load_tls_keys,
 };
 use super::listing::meets_listed_key_protection;
-use super::supplement::RecoverySupplement;
+use super::recovery_key::RecoverySupplement;
 use super::{RenewalError, recovery_key};
 use crate::lifecycle::LifecycleService;
 use crate::lifecycle::key_periods::{AHEAD_S, PERIOD_S, plan_periods};

@@ -6,5 +6,4 @@ pub mod feed;
 pub mod file;
 mod follow_up;
 pub(super) mod gateways;
-pub(super) mod owners;
 pub mod submit;

@@ -11,7 +11,7 @@ use super::report::describe_planned_object;
 use crate::catalog::ownership::load_own_versions;
 use crate::catalog::{CatalogSummary, creator_organisation_name, extract_short_title};
 use crate::error::ServiceError;
-use crate::order::{PublishParameters, describe_misp_distribution};
+use crate::order::{OPERATORS, PublishParameters, describe_misp_distribution};
 use crate::publish::commit::execute::rehearse_append;
 use crate::publish::plan::suppressed;
 use crate::publish::response::{Outcome, PublishedObject};
@@ -294,7 +294,7 @@ fn list_questions(
     // Only for operators' files: accounts choose their distribution, and MISP servers have many such events.
     if let Some(level) = planned.obstacle.as_ref().and_then(|obstacle| obstacle.distribution)
         && user.is_some()
-        && !service.review.drafts.may_have_draft(&plan.object)
+        && planned.terms.as_ref().is_none_or(|terms| terms.source() == OPERATORS)
     {
         let words = describe_misp_distribution(level);
         questions.push(RuleQuestion { rule: DISTRIBUTION.to_owned(), words, units: vec![0] });

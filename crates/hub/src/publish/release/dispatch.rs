@@ -54,8 +54,8 @@ use cresset_provenance::queues::QueueNumber;
 
 use super::commit::{Committed, add_new_entries, commit};
 use super::decide::{Decision, Submission, decide};
+use super::forecast;
 use super::report::describe_held_publish;
-use super::unconfirmed;
 use crate::activity::WriteAction;
 use crate::catalog::ownership::Owner;
 use crate::error::ServiceError;
@@ -173,7 +173,7 @@ pub(in crate::publish) fn forecast_affected_objects(
 
     let mut affected = super::forecast::simulate_propagation(service, native, plans)?;
     if !is_confirmed {
-        unconfirmed::flag_withdrawals_needing_confirmation(&mut affected);
+        forecast::flag_withdrawals_needing_confirmation(&mut affected);
     }
     Ok(affected)
 }
@@ -258,7 +258,7 @@ pub(in crate::publish) fn publish_document(
         if let PublishCaller::Operator { confirms } = caller {
             affected =
                 forecast_affected_objects(service, &request.native.bytes(), &draft.plans, &draft.parameters, confirms)?;
-            unconfirmed::record_unconfirmed_withdrawals(service, &draft.plans, &affected)?;
+            forecast::record_unconfirmed_withdrawals(service, &draft.plans, &affected)?;
         }
 
         // 4. Let each object wait, or check, encrypt and log it now.

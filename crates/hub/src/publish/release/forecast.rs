@@ -1,31 +1,39 @@
-//! Plans the next versions of stored STIX documents: the same content, re-marked against the objects that are stored now.
+//! What [`republish`](crate::publish::revise::republish) would do to stored STIX documents after a publish, found without storing
+//! anything, and which of its withdrawals need confirmation because there are many (`protocol-spec/13-withdrawal.md`, 13.1).
 //!
-//! That tells what [`republish`](crate::publish::revise::republish) would do after a publish, without storing anything.
+//! Rejecting such a publish would let a script continue with the restriction unapplied, so the stricter versions are released at
+//! once. Only the withdrawal waits, because it destroys copies irreversibly.
 
-use crate::publish::supersede::{notices, restriction};
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use cresset_interop::stix::graph::{self, Graph, MarkingChange};
 use cresset_policy::Overrides;
+use cresset_protocol::codec;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
+use cresset_provenance::StoreError;
+use minicbor::{Decode, Encode};
 
 use crate::catalog::VERSION_STEP;
 use crate::error::{ErrorKind, ServiceError};
 use crate::order::{EventAmendment, PublishParameters};
-use crate::publish::intake::related::cache::OpenedStixDocument;
 use crate::publish::intake::related::dependents::{self, ChangedDocument};
-use crate::publish::intake::related::lookup::{StixLookup, is_own_stix, open_stored_document};
+use crate::publish::intake::related::lookup::{OpenedStixDocument, StixLookup, is_own_stix, open_stored_document};
 use crate::publish::plan::planner::plan_objects;
 use crate::publish::plan::suppressed;
 use crate::publish::response::{AffectedObject, RepublishEffect};
+use crate::publish::supersede::{notices, restriction};
 use crate::publish::versions::history::{self, PublishedVersion};
 use crate::publish::versions::narrowing;
 use crate::publish::{PlannedPublish, PublishError, Publisher, plan_already_marked_object};
 use crate::review;
+use crate::tables::{self, Table};
 
 /// Maximum simulated changes per document. In practice a document changes once or twice.
 const CHANGES_MAX: usize = 16;
+
+/// Maximum number of other objects whose versions one request may withdraw without confirmation.
+pub const WITHDRAWALS_MAX: usize = 5;
 
 /// A stored document whose markings may change.
 struct Task {
@@ -293,4 +301,82 @@ fn build_next_parameters(
         before.map(|before| Overrides { stated_version: before.stated_version.or(Some(current)), ..before });
     parameters.amendments.insert((*uuid, next), EventAmendment { overrides, ..EventAmendment::default() });
     Ok(parameters)
+}
+
+/// A version whose predecessors are withdrawn only after confirmation. It is recorded before its cause is published.
+#[derive(Encode, Decode)]
+pub(crate) struct UnconfirmedWithdrawal {
+    #[n(0)]
+    pub(crate) uuid: ObjectUuid,
+    #[n(1)]
+    pub(crate) version: ObjectVersion,
+    #[n(2)]
+    cause: (ObjectUuid, ObjectVersion),
+}
+
+/// Flags the withdrawals of a request that need a confirmation.
+pub(in crate::publish) fn flag_withdrawals_needing_confirmation(affected: &mut [Vec<AffectedObject>]) {
+    let withdrawn = Vec::from_iter(affected.iter_mut().flatten().filter(|object| !object.withdrawn_from.is_empty()));
+    if withdrawn.len() > WITHDRAWALS_MAX {
+        // Do not delay a withdrawal if some holder misses the next version, as it would keep serving the earlier one.
+        withdrawn.into_iter().for_each(|object| object.needs_confirmation = object.reaches_all_holders);
+    }
+}
+
+/// Records the flagged withdrawals, and clears stale rows from earlier attempts for the others.
+pub(in crate::publish) fn record_unconfirmed_withdrawals(
+    service: &Publisher,
+    plans: &[PlannedPublish],
+    affected: &[Vec<AffectedObject>],
+) -> Result<(), StoreError> {
+    let mut rows = Vec::new();
+    for (planned, objects) in plans.iter().zip(affected) {
+        for object in objects {
+            let Ok(uuid) = ObjectUuid::parse_hyphenated(&object.uuid) else { continue };
+            let cause = (planned.plan.object, planned.plan.version);
+            let row = UnconfirmedWithdrawal { uuid, version: ObjectVersion(object.version), cause };
+            // Keep an existing row, because it records which version the other hubs still hold.
+            if UnconfirmedWithdrawal::load(service, &uuid)?.is_none() {
+                rows.push(
+                    Table::UnconfirmedWithdrawals
+                        .change(uuid.hyphenated(), object.needs_confirmation.then(|| codec::encode(&row))),
+                );
+            }
+        }
+    }
+    if rows.is_empty() { Ok(()) } else { tables::commit(&service.store, rows) }
+}
+
+impl UnconfirmedWithdrawal {
+    /// Loads an object's unconfirmed withdrawal. `None` until both its version and its cause are stored, as a publish can fail.
+    pub(crate) fn load(service: &Publisher, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
+        let rows = Table::UnconfirmedWithdrawals.open(&service.store);
+        let Some(row) = rows.get_cbor_if_readable::<Self>(uuid.hyphenated())? else { return Ok(None) };
+        for (uuid, version) in [(row.uuid, row.version), row.cause] {
+            if service.catalog.load_version_history(&uuid)?.iter().all(|record| record.object.version != version) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(row))
+    }
+
+    pub(crate) fn remove(self, service: &Publisher) -> Result<(), StoreError> {
+        Table::UnconfirmedWithdrawals.open(&service.store).remove(self.uuid.hyphenated())
+    }
+}
+
+impl Publisher {
+    /// The objects whose earlier versions are withdrawn once a person confirms it.
+    pub fn list_unconfirmed_withdrawals(&self) -> Result<Vec<ObjectUuid>, StoreError> {
+        let mut objects = Vec::new();
+        for name in Table::UnconfirmedWithdrawals.open(&self.store).list_names("")? {
+            if let Ok(uuid) = ObjectUuid::parse_hyphenated(&name)
+                && UnconfirmedWithdrawal::load(self, &uuid)?.is_some()
+                && self.catalog.current_version(&uuid)?.live().is_some()
+            {
+                objects.push(uuid);
+            }
+        }
+        Ok(objects)
+    }
 }

@@ -3,7 +3,6 @@
 pub(in crate::publish) mod commit;
 pub(in crate::publish) mod decide;
 pub(super) mod dispatch;
-pub(super) mod forecast;
+pub mod forecast;
 pub mod report;
-pub mod unconfirmed;
 pub mod waiting;

@@ -207,7 +207,6 @@ fn not_found_error(name: &KeyName) -> KeyStoreError {
 
 /// Why the escrow cannot be written or opened.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum EscrowError {
     /// Escrow was off, or the data is from a release without it.
     #[error("this data has no escrow, so only its own token can decrypt it")]

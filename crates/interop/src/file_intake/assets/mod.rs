@@ -344,7 +344,6 @@ pub enum ProductNotation {
 
 /// A product, in lower case and without the escapes of its notation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Product {
     /// How it was named.
     pub notation: ProductNotation,

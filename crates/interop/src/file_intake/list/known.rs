@@ -25,7 +25,6 @@ static INSTALLED: OnceLock<KnownFeeds> = OnceLock::new();
 /// `[[known_feed]]`: one entry of the table.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct KnownFeed {
     /// The name that `[[list]]` and plans use.
     pub name: String,

@@ -247,7 +247,6 @@ const RUNS_SHOWN_MAX: usize = 40;
 
 /// How a list was read. Of its content, it has only the names of columns and sheets, and the text that was not understood.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct ListLayout {
     /// The columns of its tables. One that several tables have is listed once.
     pub columns: Vec<ColumnUse>,
@@ -266,7 +265,6 @@ pub struct ListLayout {
 
 /// Unrecognised text in a list, which a person must check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct UnreadLine {
     /// The location, such as `line 4`.
     pub place: String,
@@ -276,7 +274,6 @@ pub struct UnreadLine {
 
 /// How a column was interpreted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
-#[non_exhaustive]
 pub struct ColumnUse {
     /// Its position in its table, from 1.
     pub number: usize,
@@ -292,7 +289,6 @@ pub struct ColumnUse {
 
 /// Consecutive lines with the same outcome.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct LineRun {
     /// The sheet of a spreadsheet.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -311,7 +307,6 @@ pub struct LineRun {
 /// How a line was interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum LineOutcome {
     /// At least one value for detection.
     Indicator,

@@ -48,19 +48,19 @@ pub struct Alert {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub countries: Vec<String>,
     /// When the sender became aware of the threat or incident.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub aware_at: Option<u64>,
     /// When every recipient should have acknowledged it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub acknowledge_by: Option<u64>,
     /// Hyphenated UUIDs of objects with the details.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub related: Vec<String>,
     /// For an early warning, the UUID of the alert that it forwards.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub warns_of: Option<String>,
     /// What a sensor observed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub sensor: Option<SensorReport>,
 }
 
@@ -74,7 +74,7 @@ pub struct SensorReport {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub asset: String,
     /// Position or area.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub geometry: Option<Geometry>,
     /// References to imagery: URLs or product identifiers. They are text, and nothing fetches them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -96,16 +96,16 @@ pub struct Message {
     /// When it was written, in POSIX seconds.
     pub at: u64,
     /// The UUID of the object concerned or, in an answer, of the request. Optional only in a request.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub about: Option<String>,
     /// The version of that object.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub about_version: Option<u64>,
     /// For an acknowledgement, the alert deadline that it meets. It does not satisfy a different deadline of another version.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub deadline: Option<u64>,
     /// One unit of that object, such as a MISP attribute.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
     /// Plain text. Receipts and acknowledgements have none, and policy may withhold it.
     #[serde(default, skip_serializing_if = "String::is_empty")]

@@ -19,7 +19,6 @@ const IPV6_PREFIX_MIN: u8 = 48;
 
 /// Why a value cannot be declared.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum SiteError {
     /// A URL, a hash or other text.
     #[error("it is not a domain, address or network")]

@@ -226,7 +226,6 @@ fn suffixes(name: &str) -> impl Iterator<Item = &str> {
 
 /// What makes a value benign.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum BenignCategory {
     /// A name below which anybody can register others.
     PublicSuffix,
@@ -287,7 +286,6 @@ impl Display for BenignCategory {
 
 /// How a value relates to the benign entry that it matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum BenignRelation {
     /// The value equals the entry.
     Same,
@@ -299,7 +297,6 @@ pub enum BenignRelation {
 
 /// Why detection systems must not act on a value. It is displayed as a phrase that can follow "is".
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BenignReason {
     /// What the entry is.
     pub category: BenignCategory,

@@ -43,7 +43,6 @@ static BUILT_IN_DIGEST: LazyLock<[u8; 32]> =
 
 /// What one hub adds to the built-in data and the warning lists.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct LocalValues {
     /// Names and networks of the consortium and of this hub. A name covers all its subdomains.
     pub own: Vec<Observable>,

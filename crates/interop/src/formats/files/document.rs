@@ -60,17 +60,17 @@ impl FileKind {
 pub(super) struct WrappedFile {
     #[serde(rename = "cresset_format")]
     pub(super) kind: FileKind,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) uuid: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) version: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) title: Option<String>,
     /// The name of a file whose publisher gave no title. It identifies and may restrict the file, and is never shared.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) file_name: Option<String>,
     /// The publisher's label for the whole file.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) tlp: Option<String>,
     /// A reviewer's `cresset:identifier` tags, by the UUID of the object or of a part.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -82,10 +82,10 @@ pub(super) struct WrappedFile {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reviewed: bool,
     /// The file, if it is text.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) text: Option<String>,
     /// The file, if it is binary.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) base64: Option<String>,
 }
 

@@ -82,7 +82,6 @@ pub(super) const TIMES: [&str; 5] = ["valid_from", "valid_until", "published", "
 
 /// Why a value is not a valid STIX object.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum InvalidStixObject {
     /// The value is not a JSON object.
     #[error("not a JSON object")]

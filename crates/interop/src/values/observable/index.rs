@@ -25,7 +25,6 @@ pub const INDEX_KEY_BYTES: usize = 7;
 
 /// The kind of value that a key indexes. The numbers are stored, and must never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum IndexKind {
     /// A value without levels.
     Value = 0,

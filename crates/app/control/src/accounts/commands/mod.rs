@@ -17,7 +17,7 @@ use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_interop::assets::{ASSET_FILE_BYTES_MAX, read_file};
 
 use super::{AssetsQuery, CHANGE_ASSETS, SHOW_ASSETS};
-use crate::activity::commands::{AccountActivityArguments, show_account_activity};
+use crate::activity::{AccountActivityArguments, show_account_activity};
 
 pub use self::table::{ExportArguments, ImportArguments};
 

@@ -44,7 +44,6 @@ impl Element<'_> {
 cresset_protocol::states! {
     /// The kind of an element in a MISP event.
     #[derive(PartialOrd, Ord, Hash)]
-    #[non_exhaustive]
     ElementKind {
         /// The event itself.
         Event = "Event",

@@ -348,7 +348,6 @@ const ENTRIES_MAX: usize = 2_000_000;
 
 /// Why a warning list file is invalid.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum WarningListError {
     /// The list exceeds the size or entry limit.
     #[error("it has more than {ENTRIES_MAX} entries or {LIST_BYTES_MAX} bytes")]

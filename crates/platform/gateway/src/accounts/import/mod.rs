@@ -88,7 +88,7 @@ pub struct ImportedAccount {
     /// The address for notifications.
     pub email: Option<String>,
     /// Its new key, which is shown only this once; never in a dry run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
 }
 

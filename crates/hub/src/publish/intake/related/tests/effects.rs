@@ -1,7 +1,7 @@
 //! Dry runs, confirmations and reassessments.
 
 use super::*;
-use crate::publish::release::unconfirmed::WITHDRAWALS_MAX;
+use crate::publish::release::forecast::WITHDRAWALS_MAX;
 use crate::publish::response::RepublishEffect;
 use crate::withdrawal::{Class, LocalWithdrawalRequest};
 

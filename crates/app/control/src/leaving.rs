@@ -1,15 +1,17 @@
-//! Leaving the consortium.
+//! `cresset hub leave`: leaving the consortium.
 
-pub mod commands;
-
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
+use clap::Args;
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::orders::{
     OperatorActionLog, OperatorActionRecord, OperatorAttribution, to_operator_attribution, validate_operator_reason,
 };
 use cresset_api::routes::run_blocking;
-use cresset_api::{ApiError, Call, Operation, Routes};
+use cresset_api::{ApiError, Call, CommandResult, Operation, Output, Routes, Table, files};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::leaving::{find_signed_close_leaf, own_logs};
@@ -17,6 +19,7 @@ use cresset_hub::log::LocalLog;
 use cresset_hub::log::status::{self, LogStatus};
 use cresset_hub::state::data_dir::LEGAL_HOLDS_MAX;
 use cresset_hub::state::orders::{LeaveDecision, LegalHold, OperatorDecision};
+use cresset_hub::text::escape_untrusted;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, ObjectUuid};
 use cresset_protocol::membership::proven_leaf::Departure;
@@ -30,6 +33,19 @@ use crate::log::LogQueryService;
 /// Maximum request size; enough for the maximum number of legal holds with their grounds.
 const ORDER_BYTES_MAX: usize = 16 << 20;
 
+/// Response: what the hub holds of others, and, once it leaves, how far it is; at the end `closed` with the departure
+/// in hexadecimal.
+const PROGRESS: Operation<(), LeavingResponse> = Operation::get("/v1/leaving");
+
+/// Request: `{"confirm": "hub.example", "reason": "...", "holds": [{"object": UUID, "ground": "..."}]}`.
+/// Response: the hub leaves (5.18); repeating it changes nothing.
+const LEAVE: Operation<LeavingRequest, LeavingResponse> = Operation::post("/v1/leaving").up_to(ORDER_BYTES_MAX);
+
+pub(crate) const EXAMPLES: &[&str] = &["cresset hub leave --dry-run"];
+
+/// Interval at which the hub is polled for progress.
+const LOOK_PERIOD: Duration = Duration::from_secs(1);
+
 /// Handles this hub's departure from the consortium.
 #[derive(Clone)]
 pub struct DepartureService {
@@ -39,14 +55,6 @@ pub struct DepartureService {
     pub(super) action_log: OperatorActionLog,
     pub(super) logs: LogQueryService,
 }
-
-/// Response: what the hub holds of others, and, once it leaves, how far it is; at the end `closed` with the departure
-/// in hexadecimal.
-const PROGRESS: Operation<(), LeavingResponse> = Operation::get("/v1/leaving");
-
-/// Request: `{"confirm": "hub.example", "reason": "...", "holds": [{"object": UUID, "ground": "..."}]}`.
-/// Response: the hub leaves (5.18); repeating it changes nothing.
-const LEAVE: Operation<LeavingRequest, LeavingResponse> = Operation::post("/v1/leaving").up_to(ORDER_BYTES_MAX);
 
 pub(crate) fn routes(departure: DepartureService) -> Router {
     Routes::new(departure)
@@ -205,7 +213,7 @@ pub struct LeavingResponse {
     /// Domain of this hub.
     pub domain: String,
     /// Who requested the departure, if anybody has.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub ordered: Option<OperatorAttribution>,
     /// Number of stored objects per other hub.
     pub objects: Vec<HubObjectCount>,
@@ -224,10 +232,10 @@ pub struct LeavingResponse {
     /// Number of this hub's outgoing deliveries that are still pending.
     pub deliveries: u64,
     /// The problem that blocks progress, if any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub trouble: Option<String>,
     /// The end of the log, once it is signed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub closed: Option<ClosedLog>,
 }
 
@@ -248,4 +256,129 @@ pub struct ClosedLog {
     pub confirmed_by: Vec<String>,
     /// The proof for the officers, in hexadecimal.
     pub departure: String,
+}
+
+#[derive(Debug, Args)]
+pub struct LeaveArguments {
+    /// Show what would happen, and change nothing.
+    #[arg(long, required_unless_present = "confirm", conflicts_with = "confirm")]
+    dry_run: bool,
+    /// Leave now. Give this hub's domain to confirm; this cannot be undone.
+    #[arg(long, value_name = "DOMAIN", requires = "reason")]
+    confirm: Option<String>,
+    /// Reason; recorded with your user id.
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    /// Keep another hub's object on a legal ground, which is recorded in the log; repeatable.
+    #[arg(long, value_name = "UUID=GROUND", value_parser = parse_hold)]
+    hold: Vec<RetainedObject>,
+    /// Where to write the proof for the officers.
+    #[arg(long, short, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+fn parse_hold(text: &str) -> Result<RetainedObject, &'static str> {
+    let (object, ground) = text.split_once('=').ok_or("expected UUID=GROUND")?;
+    Ok(RetainedObject { object: object.to_owned(), ground: ground.to_owned() })
+}
+
+pub fn run_leave_command(client: &ControlClient, arguments: &LeaveArguments, output: Output) -> CommandResult {
+    let confirm = match &arguments.confirm {
+        Some(domain) if !arguments.dry_run => domain,
+        _ => {
+            let answer = client.call(PROGRESS, &())?;
+            return output.print_success(&answer, |answer| render_dry_run(answer, &arguments.hold));
+        }
+    };
+
+    let request = LeavingRequest {
+        confirm: confirm.clone(),
+        reason: arguments.reason.clone().unwrap_or_default(),
+        holds: arguments.hold.clone(),
+    };
+    let answer = leave_and_wait(client, &request)?;
+    if let (Some(closed), Some(out)) = (&answer.closed, &arguments.out) {
+        files::write_decoded_hex(out, &closed.departure)?;
+    }
+    output.print_success(&answer, |answer| render_departure(answer, arguments))
+}
+
+/// Sends the request and waits for completion. If interrupted, the hub carries on, and the same command resumes waiting.
+fn leave_and_wait(client: &ControlClient, request: &LeavingRequest) -> Result<LeavingResponse, ClientError> {
+    let mut answer = client.call(LEAVE, request)?;
+    let mut last_progress = String::new();
+    while answer.closed.is_none() {
+        let left: u64 = answer.objects.iter().map(|held| held.objects).sum();
+        let progress = match &answer.trouble {
+            Some(trouble) => format!("waiting: {}", escape_untrusted(trouble)),
+            None => format!("destroying other hubs' data: {left} objects, {} envelopes", answer.envelopes),
+        };
+        if progress != last_progress {
+            eprintln!("{progress}");
+            last_progress = progress;
+        }
+        std::thread::sleep(LOOK_PERIOD);
+        answer = client.call(PROGRESS, &())?;
+    }
+    Ok(answer)
+}
+
+/// Renders what leaving the consortium would destroy and keep or, if it has begun, who requested it.
+fn render_dry_run(answer: &LeavingResponse, holds: &[RetainedObject]) -> String {
+    if let Some(decision) = &answer.ordered {
+        let state = if answer.closed.is_some() { "has left" } else { "is leaving" };
+        return format!(
+            "{} {state}, as requested by user {}: {}\n",
+            answer.domain,
+            decision.uid,
+            escape_untrusted(&decision.reason)
+        );
+    }
+
+    let mut table = Table::new(2);
+    for held in &answer.objects {
+        table.add_row([&held.objects.to_string(), &format!("objects of {}", held.hub)]);
+    }
+    table.add_row([&answer.envelopes.to_string(), "encrypted envelopes that it keeps for others to fetch"]);
+    table.add_row([&answer.backups.to_string(), "encrypted backups that it keeps for other hubs"]);
+    table.add_row([&answer.contacts.to_string(), "contact lists of other hubs"]);
+    table.add_row([&answer.audience_keys.to_string(), "group decryption keys received from other hubs"]);
+    table.add_row([&answer.encryption_keys.to_string(), "of its own keys for decrypting what other hubs send"]);
+
+    let retained = if holds.is_empty() {
+        "  nothing: use --hold for objects that you are legally required to keep\n".to_owned()
+    } else {
+        holds.iter().map(|hold| format!("  {} stays: {}\n", hold.object, escape_untrusted(&hold.ground))).collect()
+    };
+    let waiting = match answer.deliveries {
+        0 => String::new(),
+        count => {
+            format!(
+                "{count} deliveries of this hub are pending; they are retried until the officers record that it has left.\n"
+            )
+        }
+    };
+
+    format!(
+        "{domain} would leave the consortium for good. Nothing has changed yet.\n\nDestroyed, and stated in its log object by object:\n{}\nKept on \
+         legal grounds, and stated:\n{retained}\nThen its log ends with CLOSE: it publishes and receives nothing more. Its own objects and its log stay here, \
+         and its log at every other hub.\n{waiting}\nTo leave: cresset hub leave --confirm {domain} --reason TEXT --out FILE\n",
+        table.render(),
+        domain = answer.domain,
+    )
+}
+
+fn render_departure(answer: &LeavingResponse, arguments: &LeaveArguments) -> String {
+    let file = arguments.out.as_ref().map_or("the file that --out writes".to_owned(), |out| out.display().to_string());
+    let last = answer.closed.as_ref().map_or(0, |closed| closed.index);
+    let kept = match answer.holds.len() {
+        0 => "No data of other hubs is left here.".to_owned(),
+        some => format!("Only {some} objects of other hubs remain here, on the legal grounds recorded in the log."),
+    };
+    format!(
+        "{} has left; leaf {last} ends its log. {kept}\n\nNext:\n  1. Send {file} to the officers: `cresset-pki roster next --left FILE`.\n  2. Let this \
+         node run until they have listed the hub as gone: others may still lack the end of its log.\n  3. Destroy its backups, the recovery file and \
+         every supplement to it: they hold keys that this node has destroyed.\n",
+        answer.domain
+    )
 }

@@ -1,13 +1,14 @@
-//! Legal holds.
-
-pub mod commands;
+//! `cresset object legal-hold`: keeping a copy that would otherwise be destroyed.
 
 use std::sync::Arc;
 
 use axum::Router;
+use clap::Subcommand;
+use cresset_api::client::ControlClient;
 use cresset_api::orders::validate_operator_reason;
-use cresset_api::{Call, Operation, Routes};
+use cresset_api::{Call, CommandResult, Operation, Output, Routes, Table};
 use cresset_hub::error::ServiceError;
+use cresset_hub::text::format_utc_time;
 use cresset_hub::withdrawal::Withdrawals;
 use serde::{Deserialize, Serialize};
 
@@ -95,4 +96,37 @@ pub struct LegalHoldResponse {
     pub ground: String,
     /// When the legal hold was placed, in POSIX seconds.
     pub since: u64,
+}
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset object legal-hold add 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --ground \"court order 12/345\"",
+    "cresset object legal-hold remove 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e --reason \"case closed\"",
+    "cresset object legal-hold list",
+];
+
+#[derive(Debug, Subcommand)]
+pub enum LegalHoldCommand {
+    #[command(flatten)]
+    Order(LegalHoldRequest),
+    /// List the holds.
+    List,
+}
+
+pub fn run_legal_hold_command(client: &ControlClient, command: &LegalHoldCommand, output: Output) -> CommandResult {
+    let answer = match command {
+        LegalHoldCommand::Order(order) => client.call(ORDER, order)?,
+        LegalHoldCommand::List => client.call(LIST, &())?,
+    };
+    output.print_success(&answer, |answer| match command {
+        LegalHoldCommand::Order(LegalHoldRequest::Add { .. }) => {
+            format!("{}\nMake a backup now: an older one does not have this hold.", render_holds(answer))
+        }
+        _ => render_holds(answer),
+    })
+}
+
+fn render_holds(answer: &LegalHoldsResponse) -> String {
+    let mut table = Table::with_heading(0, &["object", "held since", "ground"]);
+    answer.holds.iter().for_each(|hold| table.add_row([&hold.object, &format_utc_time(hold.since), &hold.ground]));
+    if answer.holds.is_empty() { "No object has a legal hold.".to_owned() } else { table.render() }
 }

@@ -1,15 +1,38 @@
-//! `cresset peer`, `cresset sharing` and `cresset audit orders`.
+//! `cresset peer`, `cresset sharing` and `cresset audit orders`: blocks, the emergency stop, and the record of operator actions.
 
+use axum::Router;
 use clap::{Args, Subcommand};
 use cresset_api::client::ControlClient;
-use cresset_api::orders::{EmergencyStopRequest, EmergencyStopResponse, OperatorAttribution};
-use cresset_api::{CommandResult, Output, Table};
+use cresset_api::orders::{
+    EmergencyStopRequest, EmergencyStopResponse, OperatorActionList, OperatorActionLog, OperatorAttribution,
+};
+use cresset_api::{CommandResult, Operation, Output, Routes, Table};
 use cresset_cli::period;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::ids::UnixSeconds;
 
 use crate::activity::types::SinceQuery;
-use crate::quarantine::commands::{QuarantineArguments, run_quarantine_command};
+use crate::quarantine::{QuarantineArguments, run_quarantine_command};
+
+/// Request: `{"order": "block", "hub": "EE", "reason": "..."}`; `unblock` likewise, `stop` and `start` with a reason.
+/// Response: what is stopped now: blocked hubs, releases, and the domains that are `quarantined`; after `unblock` and
+/// `start` also `missed`, as in the status.
+const BRAKE: Operation<EmergencyStopRequest, EmergencyStopResponse> = Operation::post("/v1/brake");
+
+/// Request: `since`.
+/// Response: the `orders` of 11.5, with Unix user, time and reason: the newest 10,000, or the first since that time;
+/// `truncated` if there are more.
+const LIST: Operation<SinceQuery, OperatorActionList> = Operation::get("/v1/orders");
+
+pub(crate) fn routes(actions: OperatorActionLog) -> Router {
+    Routes::new(actions)
+        .blocking(BRAKE, |actions, call, request| actions.apply_emergency_request(call.caller, request))
+        .blocking(LIST, |actions, _, query| match query.since {
+            Some(since) => actions.list_actions_since(since),
+            None => actions.list_actions(),
+        })
+        .finish()
+}
 
 pub(crate) const EXAMPLES: &[&str] = &[
     "cresset sharing stop --reason \"wrong TLP in a feed\"",
@@ -73,7 +96,7 @@ pub fn run_peer_command(client: &ControlClient, command: &PeerCommand, output: O
             EmergencyStopRequest::Unblock { hub: arguments.hub.clone(), reason: arguments.reason.clone() }
         }
     };
-    output.print_success(&client.call(super::BRAKE, &request)?, render_emergency_stop)
+    output.print_success(&client.call(BRAKE, &request)?, render_emergency_stop)
 }
 
 pub fn run_release_command(client: &ControlClient, command: &ReleaseCommand, output: Output) -> CommandResult {
@@ -81,11 +104,11 @@ pub fn run_release_command(client: &ControlClient, command: &ReleaseCommand, out
         ReleaseCommand::Stop(arguments) => EmergencyStopRequest::Stop { reason: arguments.reason.clone() },
         ReleaseCommand::Start(arguments) => EmergencyStopRequest::Start { reason: arguments.reason.clone() },
     };
-    output.print_success(&client.call(super::BRAKE, &request)?, render_emergency_stop)
+    output.print_success(&client.call(BRAKE, &request)?, render_emergency_stop)
 }
 
 pub fn list_operator_actions(client: &ControlClient, arguments: &OrdersArguments, output: Output) -> CommandResult {
-    let answer = client.call(super::LIST, &SinceQuery { since: arguments.since.map(|time| time.0) })?;
+    let answer = client.call(LIST, &SinceQuery { since: arguments.since.map(|time| time.0) })?;
     output.print_success(&answer, |answer| {
         let mut table = Table::with_heading(0, &["when", "user", "order", "why"]);
         for record in &answer.orders {

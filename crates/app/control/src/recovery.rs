@@ -1,17 +1,20 @@
-//! Log recovery: overriding the start-up check that blocks signing (the gate), and requesting a successor log (generation).
+//! `cresset hub gate open` and `cresset hub next-generation`: overriding the start-up check that blocks signing (the gate), and
+//! requesting a successor log (generation).
 
-pub mod commands;
-
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::Router;
+use clap::{Args, Subcommand};
+use cresset_api::client::ControlClient;
 use cresset_api::orders::{GateResponse, OperatorActionRecord, OperatorAttribution, validate_operator_reason};
-use cresset_api::{ApiError, Call, Operation, Routes};
+use cresset_api::{ApiError, Call, CommandResult, ExitCode, Operation, Output, Routes, Table, files};
 use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::{LifecycleService, succession};
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::status::{self, LogStatus};
 use cresset_hub::log::two_person::{OperatorApproval, TwoPersonOutcome};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::log::manifest::{EndReason, LogManifest};
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
@@ -150,4 +153,77 @@ pub struct GenerationResponse {
     pub dropped: u64,
     /// The request file in hexadecimal.
     pub request: String,
+}
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset hub gate open --reason \"clean shutdown, fence disk replaced\"",
+    "cresset hub next-generation --reason forked -o next.request",
+];
+
+#[derive(Debug, Subcommand)]
+pub enum GateCommand {
+    /// Allow signing although too few hubs confirmed the log. Two Unix users must run this within ten minutes.
+    Open(GateRequest),
+}
+
+pub fn run_gate_command(client: &ControlClient, request: &GateRequest, output: Output) -> CommandResult {
+    let answer = client.call(OPEN_GATE, request)?;
+    output.print(&answer, render_override_approvals);
+    Ok(if answer.open { ExitCode::Ok } else { ExitCode::Pending })
+}
+
+fn render_override_approvals(answer: &GateResponse) -> String {
+    let approvals = answer
+        .words
+        .iter()
+        .map(|approval| format!("  user {}: {}\n", approval.uid, escape_untrusted(&approval.reason)));
+    let approvals: String = approvals.collect();
+    match answer.until {
+        Some(until) => {
+            format!(
+                "Recorded:\n{approvals}A second user must also run `cresset hub gate open` before {}.\n",
+                format_utc_time(until)
+            )
+        }
+        None => format!("The gate is open; the hub signs from now on. Recorded:\n{approvals}"),
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct NextGenerationArguments {
+    /// Why the current log cannot continue.
+    #[arg(long, value_enum)]
+    pub(crate) reason: GenerationReason,
+    /// Where to write the request.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) out: PathBuf,
+}
+
+pub fn run_next_generation_command(
+    client: &ControlClient,
+    arguments: &NextGenerationArguments,
+    output: Output,
+) -> CommandResult {
+    let request = GenerationRequest { reason: arguments.reason };
+    let answer = client.call(NEXT_GENERATION, &request)?;
+    files::write_decoded_hex(&arguments.out, &answer.request)?;
+    output.print_success(&answer, |answer| render_generation_request(answer, arguments))
+}
+
+fn render_generation_request(answer: &GenerationResponse, arguments: &NextGenerationArguments) -> String {
+    let mut table = Table::new(0);
+    table.add_row(["request", &arguments.out.display().to_string()]);
+    table.add_row(["new log", &format!("{} ({})", answer.origin, answer.log_id)]);
+    table.add_row(["continues", &format!("{} at size {}", answer.continues, answer.size)]);
+    if answer.dropped > 0 {
+        table.add_row([
+            "dropped",
+            &format!("{} leaves; their objects are published again in the new log", answer.dropped),
+        ]);
+    }
+    format!(
+        "{}\nNext: send it to the officers, who list it with `cresset-pki roster next --generation FILE`. This hub resumes \
+         automatically once their roster arrives. Run `cresset hub backup` now: the new log has new keys.\n",
+        table.render()
+    )
 }

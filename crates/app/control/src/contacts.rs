@@ -1,15 +1,17 @@
-//! Duty contacts of this hub and the others.
+//! `cresset peer contacts`: duty contacts of this hub and the others.
 
-pub mod commands;
-
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use axum::Router;
-use cresset_api::{ApiError, Call, Operation, Routes};
+use clap::{Args, Subcommand};
+use cresset_api::client::ControlClient;
+use cresset_api::{ApiError, Call, CommandError, CommandResult, Operation, Output, Routes, Table, files};
 use cresset_crypto::hpke_seal;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::sync::{Replicator, contacts};
+use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::CONTACTS_BYTES_MAX;
 use cresset_protocol::log::events::ActionKind;
@@ -20,14 +22,6 @@ use cresset_provenance::Store;
 use cresset_provenance::contacts::StoredContacts;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
-
-/// Manages the duty contacts of all hubs.
-#[derive(Clone)]
-pub struct ContactService {
-    pub(super) store: Arc<Store>,
-    pub(super) log: Arc<LocalLog>,
-    pub(super) sync: Arc<Replicator>,
-}
 
 /// Response: whom to call at each hub (5.17), and how many hubs still lack this one's newest contacts.
 const LIST: Operation<(), ContactsResponse> = Operation::get("/v1/contacts");
@@ -41,6 +35,19 @@ const CHANGE: Operation<ContactsRequest, ContactsResponse> =
 /// Response: all contacts, encrypted to it, in hexadecimal.
 const COPY: Operation<ContactCopyQuery, ContactCopyResponse> =
     Operation::get("/v1/contacts/copy").recorded_as(ActionKind::Export);
+
+/// Age at which unconfirmed contacts cause a warning.
+const CONFIRM_SECONDS: u64 = 180 * SECONDS_PER_DAY;
+
+const STATE: &str = "`cresset peer contacts state FILE`";
+
+/// Manages the duty contacts of all hubs.
+#[derive(Clone)]
+pub struct ContactService {
+    pub(super) store: Arc<Store>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) sync: Arc<Replicator>,
+}
 
 pub(crate) fn routes(contacts: ContactService) -> Router {
     Routes::new(contacts)
@@ -119,9 +126,6 @@ fn export_encrypted_contacts(
     Ok(ContactCopyResponse { to: copy.to, hubs: directory.cards.len(), file })
 }
 
-/// Age at which unconfirmed contacts cause a warning.
-const CONFIRM_SECONDS: u64 = 180 * SECONDS_PER_DAY;
-
 impl ContactService {
     /// The contacts of all hubs, sorted by country.
     pub fn list_contacts(&self) -> Result<ContactsResponse, ServiceError> {
@@ -157,8 +161,6 @@ impl ContactService {
         stored.iter().find(|stored| stored.hub == self.log.me).map(parse_card).transpose()
     }
 }
-
-const STATE: &str = "`cresset peer contacts state FILE`";
 
 fn parse_card(stored: &StoredContacts) -> Result<ContactCard, ServiceError> {
     ContactCard::from_bytes(&stored.card).map_err(ServiceError::integrity_error)
@@ -251,4 +253,105 @@ impl From<ContactEntry> for Contact {
         let ContactEntry { role, name, phones, emails, hours, languages } = entry;
         Self { role, name, phones, emails, hours, languages }
     }
+}
+
+pub(crate) const EXAMPLES: &[&str] = &[
+    "cresset peer contacts",
+    "cresset peer contacts state contacts.toml",
+    "cresset peer contacts renew",
+    "cresset peer contacts erase",
+    "cresset peer contacts copy --to coordinator -o contacts.enc",
+];
+
+#[derive(Debug, Args)]
+pub struct ContactsArguments {
+    #[command(subcommand)]
+    pub command: Option<ContactsCommand>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ContactsCommand {
+    /// Set this hub's contacts and send them to all hubs. Replaces the previous ones.
+    State {
+        /// TOML file with a `[[contact]]` for each person or team.
+        file: PathBuf,
+    },
+    /// Confirm that this hub's contacts are still correct.
+    Renew,
+    /// Erase this hub's contacts, here and at every other hub.
+    Erase,
+    /// Export all contacts, encrypted for an associate member who may read them.
+    Copy {
+        /// Name of the associate in the roster.
+        #[arg(long, value_name = "NAME")]
+        to: String,
+        /// Where to write the file.
+        #[arg(long, short, value_name = "FILE")]
+        out: PathBuf,
+    },
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ContactsFile {
+    contact: Vec<ContactEntry>,
+}
+
+pub fn run_contacts_command(client: &ControlClient, arguments: &ContactsArguments, output: Output) -> CommandResult {
+    let answer = match &arguments.command {
+        None => client.call(LIST, &())?,
+        Some(ContactsCommand::State { file }) => {
+            client.call(CHANGE, &ContactsRequest::State { contacts: read_contacts_file(file)? })?
+        }
+        Some(ContactsCommand::Renew) => client.call(CHANGE, &ContactsRequest::Renew)?,
+        Some(ContactsCommand::Erase) => client.call(CHANGE, &ContactsRequest::Erase)?,
+        Some(ContactsCommand::Copy { to, out }) => return export_for_associate(client, to, out, output),
+    };
+    output.print_success(&answer, render_contacts)
+}
+
+fn read_contacts_file(path: &Path) -> Result<Vec<ContactEntry>, CommandError> {
+    let text = files::read_file_or_stdin(path, CONTACTS_BYTES_MAX)?;
+    let file: Result<ContactsFile, _> = toml::from_str(&String::from_utf8_lossy(&text));
+    let file = file.map_err(|source| CommandError::Contacts { path: path.to_owned(), source: Box::new(source) })?;
+    Ok(file.contact)
+}
+
+fn export_for_associate(client: &ControlClient, to: &str, out: &Path, output: Output) -> CommandResult {
+    let answer = client.call(COPY, &ContactCopyQuery { to: to.to_owned() })?;
+    files::write_decoded_hex(out, &answer.file)?;
+    output.print_success(&answer, |answer| {
+        format!(
+            "Contacts of {} hubs, encrypted to `{}`, are in {}. The recipient opens them with `cresset-pki associate open`.\n",
+            answer.hubs,
+            escape_untrusted(&answer.to),
+            out.display()
+        )
+    })
+}
+
+fn render_contacts(answer: &ContactsResponse) -> String {
+    let mut text: String = answer.hubs.iter().map(render_hub_contacts).collect();
+    if answer.hubs.is_empty() {
+        text.push_str("No hub has published contacts.\n");
+    }
+    if answer.waiting > 0 {
+        text.push_str(&format!("This hub's newest contacts are on their way to {} hubs.\n", answer.waiting));
+    }
+    text
+}
+
+fn render_hub_contacts(hub: &HubContacts) -> String {
+    let mut table = Table::new(2);
+    for ContactEntry { role, name, phones, emails, hours, languages } in &hub.contacts {
+        let reached = [phones.as_slice(), emails].concat().join(", ");
+        table.add_row([role, name, hours, &languages.join(" "), &reached]);
+    }
+    format!(
+        "{} {}, confirmed {}\n{}",
+        hub.country,
+        escape_untrusted(&hub.domain),
+        format_utc_time(hub.confirmed),
+        table.render()
+    )
 }
