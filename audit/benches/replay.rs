@@ -1,7 +1,7 @@
 //! Benchmarks the replay of leaves without openings on one core, against the cost of the SHA-256 hashing alone.
 //!
 //! The baseline hashes only what a replay must hash: each file, leaf and inner node once.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "benches fail loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "benches fail loudly")]
 
 #[path = "../tests/support/mod.rs"]
 mod support;

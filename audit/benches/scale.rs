@@ -5,7 +5,7 @@
 //! A tenth of the leaves are RELEASE records of the audited hub, each with several decisions. As many decisions as there are
 //! releases have inputs that never repeat, so the policy engine's cache cannot answer them. The other hubs' logs are mirrors; the
 //! audited hub has logged a receipt for each of their views. There is a checkpoint for every 125 leaves.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "benches fail loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "benches fail loudly")]
 
 #[path = "../tests/support/mod.rs"]
 mod support;

@@ -282,7 +282,7 @@ fn hub_matches_name(hub: &HubEntry, name: &str) -> bool {
 
 /// Every log that any roster in force lists for these hubs.
 fn list_roster_logs(chain: Option<&RosterChain>, wanted: impl Fn(&HubEntry) -> bool) -> BTreeMap<LogId, String> {
-    let rosters = chain.map(RosterChain::in_force).unwrap_or_default();
+    let rosters = chain.map_or_default(RosterChain::in_force);
     let hubs = rosters.into_iter().flat_map(|roster| roster.hubs()).filter(|hub| wanted(hub));
     hubs.flat_map(|hub| &hub.logs).map(|log| (log.id, log.origin.clone())).collect()
 }

@@ -327,7 +327,7 @@ impl RosterSpans {
     /// Assigns the log's next leaf to the newest of the rosters `in_force` that was issued before it.
     pub(crate) fn record_leaf(&mut self, in_force: &[&Arc<VerifiedRoster>], index: u64, time: UnixSeconds) {
         let roster = in_force.iter().rfind(|roster| roster.body().issued < time);
-        let version = roster.map(|roster| roster.version()).unwrap_or_default();
+        let version = roster.map_or_default(|roster| roster.version());
 
         // A backdated leaf must not bring back the votes of hubs that were removed.
         let reached = self.sizes.keys().next_back().copied().unwrap_or_default();

@@ -69,7 +69,7 @@ fn verify_archive(path: &Path) -> Result<(ArchiveOrder, bool), BundleReadError> 
 
     let order = ArchiveOrder {
         consortium: manifest.consortium,
-        domain: own.map(|own| own.origin.domain().to_owned()).unwrap_or_default(),
+        domain: own.map_or_default(|own| own.origin.domain().to_owned()),
         generation: own.map_or(0, |own| own.origin.generation().into()),
         size: own.map_or(0, |own| own.size.0),
         created: manifest.created,

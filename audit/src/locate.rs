@@ -172,7 +172,7 @@ fn open_directory(path: &Path) -> Result<Box<dyn BundleSource>, AuditUsageError>
 
 fn read_first_block(path: &Path) -> std::io::Result<Vec<u8>> {
     let mut block = Vec::new();
-    std::fs::File::open(path)?.take(512).read_to_end(&mut block)?;
+    fs::File::open(path)?.take(512).read_to_end(&mut block)?;
     Ok(block)
 }
 

@@ -1,6 +1,5 @@
 //! `cresset-audit`: replays provenance bundles offline.
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod cli;
 mod locate;

@@ -71,7 +71,7 @@ pub(crate) fn verify_rosters(
 pub(crate) fn verify_rosters_or_fail(bundle: &Bundle<'_>, consortium: &ConsortiumId) -> Result<RosterChain, String> {
     let mut findings = Findings::default();
     let chain = verify_rosters(bundle, consortium, &mut findings);
-    chain.ok_or_else(|| findings.into_parts().0.into_iter().next().map(|finding| finding.what).unwrap_or_default())
+    chain.ok_or_else(|| findings.into_parts().0.into_iter().next().map_or_default(|finding| finding.what))
 }
 
 /// Verifies the roster file at `path` and appends it to `chain`. Without a chain, it must be the founding roster.

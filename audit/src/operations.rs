@@ -231,7 +231,6 @@ impl OperationKind {
                     PeerOrder::Unblock => Self::Unblock { peer },
                     PeerOrder::Quarantine => Self::Quarantine { peer },
                     PeerOrder::LiftQuarantine => Self::LiftQuarantine { peer },
-                    _ => Self::Unknown,
                 }
             }
             _ => Self::Unknown,

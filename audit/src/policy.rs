@@ -260,7 +260,7 @@ fn describe_decision_table(table: &ReleaseAudit, bytes: &[u8], decisions: Option
         table.classes.len(),
         table.recipients.len(),
         format_approval(table),
-        Interventions::of_record(bytes).map(|overrides| format!("; {overrides}")).unwrap_or_default()
+        Interventions::of_record(bytes).map_or_default(|overrides| format!("; {overrides}"))
     )
 }
 

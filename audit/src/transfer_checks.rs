@@ -167,7 +167,7 @@ impl ExportIndex {
             }
         }
 
-        let bridges = ledger.partners.get(&to).map(|partner| partner.served_by.clone()).unwrap_or_default();
+        let bridges = ledger.partners.get(&to).map_or_default(|partner| partner.served_by.clone());
         Self { consortium: ledger.consortium, views, hubs, bridges, complete: complete.clone() }
     }
 

@@ -194,7 +194,7 @@ pub(crate) struct TransferContext {
 
 impl PartnerAgreements {
     pub(crate) fn from_chain(chain: Option<&RosterChain>) -> Self {
-        let rosters = chain.map(RosterChain::in_force).unwrap_or_default();
+        let rosters = chain.map_or_default(RosterChain::in_force);
         // A roster with a malformed extension is valid, and has no partners.
         let version =
             |roster: &Arc<VerifiedRoster>| (roster.clone(), Partners::from_roster(roster).unwrap_or_default());

@@ -1,6 +1,6 @@
 //! Measures the cryptography and validation for receiving 256 small MISP events on one core: checkpoint signatures, inclusion
 //! proofs, envelope checks, decryption and commitments. The baseline is one hybrid signature per object.
-#![allow(clippy::unwrap_used, reason = "a benchmark fails loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a benchmark fails loudly")]
 
 use std::hint::black_box;
 use std::io::Cursor;

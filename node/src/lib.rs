@@ -17,7 +17,6 @@
 //! assert!(!revocations.refuses(&serial, RosterVersion(8)));
 //! ```
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod cli;
 

@@ -92,7 +92,7 @@ async fn serve(service: IssuingService, address: SocketAddr) -> io::Result<()> {
     let listener = ConnectionLimitListener::listen(address).await?;
     let mut interrupted = signal(SignalKind::interrupt())?;
     let mut terminated = signal(SignalKind::terminate())?;
-    tracing::info!(address = %axum::serve::Listener::local_addr(&listener)?, "the issuing desk is open");
+    tracing::info!(address = %Listener::local_addr(&listener)?, "the issuing desk is open");
 
     // Limit how many requests are processed, and how many rosters are uploaded, at the same time.
     let server = Server {

@@ -5,7 +5,6 @@
 //!
 //! Each family of commands keeps its arguments in its own module.
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod associate;
 mod authority;

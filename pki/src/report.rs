@@ -62,5 +62,5 @@ pub(crate) fn read_answer(prompt: &str) -> String {
     if !input.is_terminal() {
         eprintln!();
     }
-    read.map(|_| answer.trim().to_owned()).unwrap_or_default()
+    read.map_or_default(|_| answer.trim().to_owned())
 }

@@ -219,7 +219,7 @@ pub(crate) fn check_proposed_root(chain: &RosterChain, body: &RosterBody, bytes:
 /// The digest of a certificate's keys, which people compare by telephone. That of a hybrid root covers both.
 pub(crate) fn fingerprint(certificate: &[u8]) -> String {
     let Ok(key) = parse_certificate_key(certificate) else { return "invalid".to_owned() };
-    let ml_dsa = find_ml_dsa_87_key(certificate).map(|key| ml_dsa_87_spki(&key)).unwrap_or_default();
+    let ml_dsa = find_ml_dsa_87_key(certificate).map_or_default(|key| ml_dsa_87_spki(&key));
     HEXLOWER.encode(&Sha256::new_with_prefix(p384_spki(&key)).chain_update(ml_dsa).finalize())
 }
 
@@ -233,7 +233,7 @@ fn describe_root_kind(certificate: &[u8]) -> &'static str {
 
 pub(crate) fn describe_ca_keys(new: &CaCertificates) -> Vec<String> {
     let line = |what: &str, der: &[u8]| {
-        let until = parse(der).map(|certificate| clock::format_date(not_after(&certificate))).unwrap_or_default();
+        let until = parse(der).map_or_default(|certificate| clock::format_date(not_after(&certificate)));
         format!("    {what} {}, certified until {until}", fingerprint(der))
     };
     let kind = format!("    the new root is {}", describe_root_kind(&new.root));

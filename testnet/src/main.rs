@@ -2,6 +2,7 @@
 //!
 //! Real hubs are the shipped programs as child processes, driven through their command lines as an operator would. Each hub
 //! and officer has a software token of its own. Nothing here belongs on a machine that holds real keys: the PINs are fixed.
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
 
 mod accounts;
 mod answers;

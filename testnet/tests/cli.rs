@@ -1,6 +1,6 @@
 //! Command-line tests that need no other program.
 
-#![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a failure here is the test's")]
 
 use std::collections::BTreeSet;
 

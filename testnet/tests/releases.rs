@@ -1,6 +1,6 @@
 //! Every frozen release against the current programs (`testnet/releases/README.md`). One test a transcript, so that they run in parallel.
 
-#![allow(clippy::unwrap_used, reason = "a failure here is the test's")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a failure here is the test's")]
 
 use std::path::PathBuf;
 use std::process::Command;

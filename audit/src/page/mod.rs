@@ -63,7 +63,7 @@ pub fn render(examined: &ReplayOutput) -> String {
             String::new()
         },
         hubs_without_records: format_list(
-            activity.map(|activity| activity.history.list_hubs_without_records()).unwrap_or_default(),
+            activity.map_or_default(|activity| activity.history.list_hubs_without_records()),
         ),
         is_scope_limited: report.logs.iter().any(|log| log.records.openings_out_of_scope > 0),
         has_matching: report.logs.iter().any(|log| log.records.matching_views > 0),

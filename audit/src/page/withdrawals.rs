@@ -190,7 +190,7 @@ fn build_rows(timeline: &AlertTimeline) -> Vec<(String, String, &str)> {
     let time = |seconds: u64| format_time(seconds, "%-d %b %Y, %H:%M:%S");
     let mut rows = Vec::from_iter(timeline.aware.map(|aware| (time(aware), String::new(), "The sender becomes aware")));
     for step in timeline.steps.iter().take(STEPS_MAX) {
-        rows.push((time(step.time), step.elapsed_s.map(format_elapsed).unwrap_or_default(), step.what.as_str()));
+        rows.push((time(step.time), step.elapsed_s.map_or_default(format_elapsed), step.what.as_str()));
     }
     rows
 }

@@ -181,7 +181,7 @@ impl<'h> ConsortiumJourney<'h> {
         lines.extend(latest(RowKind::Transferred, "transferred it"));
         lines.extend(latest(RowKind::WithdrawalTransferred, "transferred its withdrawal"));
 
-        let place = self.partner.map(|partner| format!("In `{partner}`: ")).unwrap_or_default();
+        let place = self.partner.map_or_default(|partner| format!("In `{partner}`: "));
         format!("{place}{}", lines.join("\n"))
     }
 }
@@ -219,7 +219,7 @@ fn build_export_step(ledger: &TransferLedger, hub: HubId, export: &LoggedExport)
 
 /// Builds the step in which `hub` imported an object from a partner.
 fn build_import_step(ledger: &TransferLedger, hub: HubId, version: u64, import: &LoggedImport) -> JourneyRow {
-    let origin = ledger.origin_hub_name(import).map(|origin| format!("{origin} in ")).unwrap_or_default();
+    let origin = ledger.origin_hub_name(import).map_or_default(|origin| format!("{origin} in "));
     let mut detail = format!("from {origin}`{}`; origin {}", ledger.partner_name(&import.partner), import.proof.name());
 
     // The file is known only if the import was matched with the sender's records.
@@ -244,7 +244,7 @@ fn describe_object(
         releases.iter().filter_map(|(_, release)| release.strictest_tlp()).max().map(|tlp| format!("up to {tlp}")),
     );
     facts.extend(releases.first().map(|(_, release)| format!("first released at {}", format_rfc3339(release.time))));
-    let title = title.map(|title| format!("\nUnverified title: {title}")).unwrap_or_default();
+    let title = title.map_or_default(|title| format!("\nUnverified title: {title}"));
     let facts = if facts.is_empty() { "its release is not shown".to_owned() } else { facts.join(", ") };
     format!("Object {}: {facts}.{title}", object.hyphenated())
 }

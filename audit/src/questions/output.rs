@@ -244,7 +244,7 @@ impl QueryEvidence {
             confirmation: report.confirmation.clone(),
             titles: if history.is_some() { report.titles.list_reliability_notes() } else { Vec::new() },
             has_titles: !report.titles.is_empty(),
-            without_private_records: history.map(AuditHistory::list_hubs_without_records).unwrap_or_default(),
+            without_private_records: history.map_or_default(AuditHistory::list_hubs_without_records),
             findings_omitted: report.findings_omitted + findings.len().saturating_sub(FINDINGS_SHOWN) as u64,
             findings: findings.iter().take(FINDINGS_SHOWN).map(|finding| report.format_finding(finding)).collect(),
             limits: report.limits.clone(),

@@ -45,7 +45,7 @@ impl RosterOrder {
     /// Returns the newest roster version that the log referred to before `time`.
     pub(super) fn newest_version_before(&self, time: UnixSeconds) -> RosterVersion {
         let named = self.first_named.iter().rfind(|(_, named)| named.time < time);
-        named.map(|(version, _)| *version).unwrap_or_default()
+        named.map_or_default(|(version, _)| *version)
     }
 
     pub(super) fn record_heads_leaf(&mut self) {

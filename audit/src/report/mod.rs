@@ -224,7 +224,7 @@ impl Report {
 
     /// Describes the confirmation rule, how far each log in scope meets it, and what to do if a log falls short.
     pub fn confirmation_in_words(&self) -> Vec<String> {
-        self.confirmation.as_ref().map(ConfirmationSummary::to_sentences).unwrap_or_default()
+        self.confirmation.as_ref().map_or_default(ConfirmationSummary::to_sentences)
     }
 
     /// Renders the report as JSON. [`Self::digest`] hashes exactly these bytes.

@@ -179,7 +179,7 @@ impl Report {
 
     /// The same in parentheses, to end a sentence with.
     pub(crate) fn format_scope_suffix(&self) -> String {
-        self.describe_scope_limits().map(|scope| format!(" ({scope})")).unwrap_or_default()
+        self.describe_scope_limits().map_or_default(|scope| format!(" ({scope})"))
     }
 
     pub(crate) fn format_finding(&self, finding: &Finding) -> String {
@@ -201,7 +201,7 @@ fn write_alert_timeline(out: &mut String, timeline: &AlertTimeline) -> fmt::Resu
     }
 
     for step in &timeline.steps {
-        let after = step.elapsed_s.map(|seconds| format!("after {}: ", format_elapsed(seconds))).unwrap_or_default();
+        let after = step.elapsed_s.map_or_default(|seconds| format!("after {}: ", format_elapsed(seconds)));
         writeln!(out, "  {}  {after}{} ({} leaf {})", format_rfc3339(step.time), step.what, step.by, step.index)?;
     }
     Ok(())

@@ -94,7 +94,7 @@ impl WatchStatus {
             verdict: worst.map_or("CONSISTENT", Verdict::name),
             exit_code: worst.map_or(0, Verdict::exit_code),
             findings,
-            logs: chain.map(|chain| build_log_statuses(state, chain)).unwrap_or_default(),
+            logs: chain.map_or_default(|chain| build_log_statuses(state, chain)),
             exports: state.exports.clone(),
         }
     }
@@ -116,7 +116,7 @@ impl WatchStatus {
             if earlier.is_some_and(|earlier| earlier.findings.contains(finding)) {
                 continue;
             }
-            let found = finding.found.map(|time| format!(" [found {}]", format_rfc3339(time))).unwrap_or_default();
+            let found = finding.found.map_or_default(|time| format!(" [found {}]", format_rfc3339(time)));
             text += &format!("  {} {}: {}{found}\n", finding.kind.to_uppercase(), finding.subject, finding.what);
         }
         if earlier.is_some() {

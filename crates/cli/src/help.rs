@@ -88,7 +88,7 @@ impl HelpLayout {
             1 => "Example",
             _ => "Examples",
         };
-        let before = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
+        let before = command.get_after_help().map_or_default(|text| format!("{text}\n\n"));
         command.after_help(format!("{before}{heading}:\n  {}", examples.join("\n  ")))
     }
 
@@ -105,7 +105,7 @@ impl HelpLayout {
 fn render_section(heading: &str, commands: &[&Command], width: usize) -> String {
     let mut lines = String::new();
     for command in commands {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = command.get_about().map_or_default(ToString::to_string);
         lines += &format!("  {:<width$}  {about}\n", command.get_name());
     }
     format!("{heading}:\n{lines}\n")

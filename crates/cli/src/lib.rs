@@ -1,6 +1,5 @@
 //! Internal command-line support for Cresset's programs: help, completions, output, errors, countries, file kinds, periods, keys and deadlines.
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod country;
 pub mod deadlines;

@@ -1,4 +1,5 @@
 //! Envelopes of 1 kB on one core, without I/O: the target is 50,000 a second each way.
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
 
 use std::hint::black_box;
 use std::io::Cursor;

@@ -1,6 +1,7 @@
 //! Makes the vectors of the self-test: `cargo run --release -p cresset-crypto --example self_test_vectors -- DIRECTORY`.
 //!
 //! ML-DSA is signed by the second implementation (`ml-dsa`), so that the self-test also compares the two.
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
 //! Encrypting and opening a large envelope needs little memory. Runs in its own process to measure peak usage.
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
 #![cfg(target_os = "linux")]
 
 use std::fs::{self, File};

@@ -5,7 +5,7 @@
 //! refused keys run through both); P-384 points in DER with explicit parameters or compressed (TLS and HPKE carry only
 //! uncompressed points, which is all that the product parses); AES-GCM with keys or nonces of other sizes.
 
-#![allow(clippy::unwrap_used, reason = "a test fails where it cannot go on")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails where it cannot go on")]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::convert::Infallible;

@@ -260,7 +260,7 @@ impl ProvenItem {
 
 /// `item` is `None` for a padding leaf.
 fn item_hash(salt: &[u8; 32], item: Option<&TransferItem>) -> NodeHash {
-    leaf_hash(&domain::TRANSFER_ITEM.message(&[salt, &item.map(codec::encode).unwrap_or_default()]))
+    leaf_hash(&domain::TRANSFER_ITEM.message(&[salt, &item.map_or_default(codec::encode)]))
 }
 
 /// An invalid Transfer record.

@@ -263,7 +263,7 @@ fn add_roster_unless_orphaned(
         // A wrong clock does not make the file damaged: it can be retried later.
         Err(RosterError::FromTheFuture { .. }) => {
             let body = codec::decode::<RosterBody>(&signed.body, ROSTER_BYTES_MAX);
-            Err(FileError::EarlyRoster(body.map(|body| body.version).unwrap_or_default()))
+            Err(FileError::EarlyRoster(body.map_or_default(|body| body.version)))
         }
         Err(error) => Err(DamagedFileError::Roster(error).into()),
     }

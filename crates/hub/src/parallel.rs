@@ -147,9 +147,9 @@ mod tests {
 
     #[test]
     fn results_keep_their_order_and_small_batches_stay_in_the_calling_thread() {
-        let caller = std::thread::current().id();
+        let caller = thread::current().id();
         for count in [0, 1, ITEMS_MIN - 1, ITEMS_MIN, 1_000] {
-            let results = INGEST.map((0..count).collect(), |n| (n, std::thread::current().id() == caller));
+            let results = INGEST.map((0..count).collect(), |n| (n, thread::current().id() == caller));
             assert_eq!(results, (0..count).map(|n| (n, count < ITEMS_MIN)).collect::<Vec<_>>());
         }
     }

@@ -30,7 +30,6 @@
 //! assert!(url.parts().contains(&Observable::read("evil.example")));
 //! ```
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod file_intake;
 mod formats;

@@ -59,7 +59,7 @@ impl<'r> LogText<'r> {
 }
 
 /// Returns the first bytes, and the input with them still in place.
-fn peek<'r>(mut input: Input<'r>) -> io::Result<(Vec<u8>, Input<'r>)> {
+fn peek(mut input: Input<'_>) -> io::Result<(Vec<u8>, Input<'_>)> {
     let mut head = Vec::new();
     input.by_ref().take(HEAD_BYTES).read_to_end(&mut head)?;
     Ok((head.clone(), Box::new(Cursor::new(head).chain(input))))

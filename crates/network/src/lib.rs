@@ -9,7 +9,6 @@
 //!
 //! This crate is internal to the node; `cresset_node::{network, transport}` are its stable paths.
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod attachments;
 mod behaviour;

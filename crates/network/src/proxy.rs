@@ -111,7 +111,7 @@ pub async fn connect(proxy: Option<&Proxy>, host: &str, port: u16) -> io::Result
 
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.map_err(io::Error::from).flatten();
     let stream = connected.map_err(|error| {
-        let prefix = proxy.map(|proxy| format!("proxy {}: ", proxy.address)).unwrap_or_default();
+        let prefix = proxy.map_or_default(|proxy| format!("proxy {}: ", proxy.address));
         io::Error::new(error.kind(), format!("{prefix}{}", describe_io_error(&error)))
     })?;
     stream.set_nodelay(true)?;

@@ -1,4 +1,5 @@
 //! Decisions, cached and not; a plan of 100 marking classes x 30 hubs; its replay.
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
 
 use std::collections::BTreeSet;
 use std::hint::black_box;

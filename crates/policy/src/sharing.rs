@@ -206,7 +206,7 @@ impl Destination {
     ];
 }
 
-impl fmt::Display for Destination {
+impl Display for Destination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Country(country) => country.as_str(),

@@ -1,4 +1,5 @@
 //! Leaf hashing, appending to a frontier, and verifying packages: what replay and every mirror do for each leaf.
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
 
 use std::hint::black_box;
 

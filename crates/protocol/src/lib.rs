@@ -21,7 +21,6 @@
 //! assert!(marking.at_least_as_strict_as(&Marking::new(Tlp::Green)));
 //! ```
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod codec;
 pub mod csv;

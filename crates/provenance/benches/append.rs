@@ -1,6 +1,6 @@
 //! Benchmarks appending through the writer thread: whole 1 kB objects as a publish stores them, and leaves with openings only. The
 //! baselines are one hybrid signature per object, and the same bytes appended to a plain file with as many syncs.
-#![allow(clippy::unwrap_used, reason = "a benchmark fails loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a benchmark fails loudly")]
 
 #[path = "../tests/support/mod.rs"]
 mod support;

@@ -1,7 +1,7 @@
 //! RocksDB and PostgreSQL in one run: events appended through the log writer, then searches for one value.
 //!
 //! `.ci/test-postgres cargo bench --bench backends`; `CRESSET_BENCH_EVENTS` sets the size.
-#![allow(clippy::unwrap_used, reason = "a benchmark fails loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a benchmark fails loudly")]
 
 #[path = "../tests/support/mod.rs"]
 mod support;

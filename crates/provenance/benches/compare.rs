@@ -1,5 +1,5 @@
 //! Benchmarks a head comparison between two hubs that agree, with a million leaves in a thousand logs.
-#![allow(clippy::unwrap_used, reason = "a benchmark fails loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a benchmark fails loudly")]
 
 #[path = "../tests/support/mod.rs"]
 mod support;

@@ -270,7 +270,7 @@ impl Store {
             self.export_leaf_tile(writer, record, size, number, private_filter.as_mut())?;
         }
 
-        Ok(private_filter.map(|filter| filter.withheld).unwrap_or_default())
+        Ok(private_filter.map_or_default(|filter| filter.withheld))
     }
 
     /// Exports for an auditor the tile `number` of a log of `size` entries. A tile is a block of up to `TILE_WIDTH`
@@ -530,7 +530,7 @@ impl CheckpointSelector {
 
     /// Returns the keys that signed a checkpoint, and the key period of its time stamp.
     fn identify_signers_and_key_period(&self, checkpoint: &StoredHead) -> Run {
-        let lines = Note::parse(&checkpoint.note).map(|note| note.lines).unwrap_or_default();
+        let lines = Note::parse(&checkpoint.note).map_or_default(|note| note.lines);
         Run {
             keys: lines.into_iter().map(|line| line.hint).collect(),
             period_start: self.period_bounds.range(..=checkpoint.timestamp).next_back().copied(),

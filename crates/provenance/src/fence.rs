@@ -233,7 +233,7 @@ mod tests {
             std::fs::write(fence.path(), torn).unwrap();
             assert_eq!(fence.read().unwrap(), Some(value(2)), "byte {at}");
         }
-        let mut older = good.clone();
+        let mut older = good;
         older[SLOT_BYTES] ^= 1;
         std::fs::write(fence.path(), older).unwrap();
         assert_eq!(fence.read().unwrap(), Some(value(3)));

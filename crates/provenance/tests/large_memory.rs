@@ -1,6 +1,6 @@
 //! Measures peak memory while a 250 MB value is stored and read. A separate program, so that other tests do not affect it.
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests fail loudly")]
 
 mod support;
 

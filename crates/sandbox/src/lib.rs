@@ -5,7 +5,6 @@
 //!
 //! The crate is internal to Cresset's programs: its API may change in any release.
 
-#![deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic)]
 
 mod confine;
 mod message;

@@ -6,7 +6,6 @@
 //! DER is read without re-encoding it: signatures cover the original bytes, and time-stamp authorities do not sort
 //! their SETs.
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 use std::cell::Cell;
 use std::time::Duration;

@@ -1,4 +1,5 @@
 //! Signatures per second on SoftHSM 2 (`CRESSET_SOFTHSM`, or Debian's) and on the software token (`CRESSET_SOFTTOKEN`).
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
 
 use std::error::Error;
 use std::path::Path;

@@ -77,7 +77,7 @@ impl CeremonyDirectory {
 
     /// Whether `consortium.id` exists, the last file that `ceremony finish` writes.
     pub(super) fn is_finished(&self) -> bool {
-        self.path.join(super::ID_FILE).exists()
+        self.path.join(ID_FILE).exists()
     }
 
     /// Creates and stores a step. An existing step is kept if the same keys signed it, so that an interrupted ceremony can resume.

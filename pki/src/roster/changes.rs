@@ -100,7 +100,7 @@ fn diff_hubs(old: &[HubEntry], new: &[HubEntry]) -> Vec<String> {
         }
 
         lines.extend(describe_entry_change(&name, before.map(format_hub_fields), &format_hub_fields(hub)));
-        let old_keys = before.map(|before| before.encryption_keys.as_slice()).unwrap_or_default();
+        let old_keys = before.map_or_default(|before| before.encryption_keys.as_slice());
         lines.extend(diff_encryption_keys(old_keys, &hub.encryption_keys));
     }
     let removed = old.iter().filter(|before| !new.iter().any(|hub| hub.id == before.id));

@@ -331,7 +331,7 @@ fn may_have_unseen_certificate(state: &ConsortiumState, hub: &HubEntry) -> bool 
 }
 
 fn format_path_in_parentheses(path: Option<&Path>) -> String {
-    path.map(|path| format!(" ({})", files::quote_path(path))).unwrap_or_default()
+    path.map_or_default(|path| format!(" ({})", files::quote_path(path)))
 }
 
 /// Formats progress towards a quorum, like `approved by officer-1; needs 1 of officer-2, officer-3`.

@@ -1,6 +1,6 @@
 //! The crate's integration tests, in one program so that it is linked once.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by panicking")]
 
 mod associates;
 mod ceremony;

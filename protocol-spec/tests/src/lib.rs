@@ -1,4 +1,5 @@
 //! Shared helpers for the tests that check the specification and the workspace's rules against the code.
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
 
 use std::path::Path;
 

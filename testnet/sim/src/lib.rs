@@ -4,6 +4,7 @@
 //! on any number of threads. See `invariants` for checks, `faults` for fault injection and `liar` for malicious hubs.
 //!
 //! Internal to `cresset-testnet`. It is a crate of its own because it needs optimising and the scenarios do not.
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
 
 mod advertised_heads;
 mod archive;

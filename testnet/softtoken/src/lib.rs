@@ -7,6 +7,7 @@
 //! variable belongs to the process, so a process sees one configuration; it may list several slots.
 //!
 //! Not for production: the keys are a SQLite file that is only as safe as its PIN.
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
 
 #![cfg(feature = "module")]
 

@@ -2,6 +2,7 @@
 //!
 //! A test that cannot run adds a line to the file `CRESSET_SKIPS`, which `make test` lists. `CRESSET_REQUIRE` names
 //! what must be present (`data,root,softtoken`), and turns such a skip into a failure.
+#![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
 
 pub mod growth;
 pub mod misp;

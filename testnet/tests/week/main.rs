@@ -2,7 +2,7 @@
 //! code that hubs run, and evaluated again by the auditor's.
 //!
 //! `CRESSET_WEEK_SEED` repeats a run.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests fail loudly")]
 
 mod consortium;
 mod hub;

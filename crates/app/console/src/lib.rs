@@ -8,7 +8,6 @@
 //!
 //! The crate is internal to the node: its API may change in any release.
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 mod accounts;
 mod alerts;

@@ -344,7 +344,7 @@ pub fn run_contribution_command(
             let request = PublishContribution { id: *id, group: group.clone(), to: to.clone(), dry_run: *dry_run };
             let answer = client.call(PUBLISH, &request)?;
             output.print(&answer, |answer| publish::PublishText::new(output).format_response(answer));
-            Ok(if *dry_run { ExitCode::Ok } else { cresset_api::output::publish::exit_code(&answer) })
+            Ok(if *dry_run { ExitCode::Ok } else { publish::exit_code(&answer) })
         }
         ContributionCommand::Reject { id, reason } => {
             let request = RefuseContribution { id: *id, reason: reason.clone() };

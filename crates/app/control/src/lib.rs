@@ -3,7 +3,6 @@
 //! Each topic is a folder: `mod.rs` has its operations with their handlers, and `commands` its command line.
 //! The console calls the same services. The crate is internal to the node: its API may change in any release.
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod accounts;
 pub mod activity;

@@ -23,7 +23,7 @@ pub struct MarkingArguments {
 
 pub fn show_file_markings(arguments: &MarkingArguments, output: Output) -> CommandResult {
     let bytes = files::read_file_or_stdin(&arguments.file, DOCUMENT_BYTES_MAX)?;
-    let bytes = cresset_api::files::decode_to_utf8(&arguments.file, bytes)?;
+    let bytes = files::decode_to_utf8(&arguments.file, bytes)?;
     let documents = read_labels(&bytes)?;
     output.print_success(&MarkingResponse::new(&documents), render_markings)
 }

@@ -46,7 +46,7 @@ impl AlertService {
         let joined = |list: &[String]| Some(parse_comma_lists(list, str::to_owned).join(","));
         let mut resolve = |field, query| {
             let order = self.publisher.resolve_parameters(&query).map_err(|error| faults.add(field, error.message));
-            order.map(|order| order.addressing).unwrap_or_default()
+            order.map_or_default(|order| order.addressing)
         };
         let to = resolve("to", PublishQuery { to: joined(to), ..PublishQuery::default() }).to;
         let groups = resolve("groups", PublishQuery { group: joined(groups), ..PublishQuery::default() }).groups;
@@ -198,6 +198,6 @@ fn describe_withholding_reason(unit: &HeldUnit) -> String {
         Some(rule) if rule.id == "unknown-role-review" => {
             "it may identify a person or an internal host; leave that out, or put it in a related object".to_owned()
         }
-        rule => rule.map(|rule| rule.words.clone()).unwrap_or_default(),
+        rule => rule.map_or_default(|rule| rule.words.clone()),
     }
 }

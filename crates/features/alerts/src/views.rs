@@ -29,7 +29,7 @@ impl HubName {
     pub(crate) fn from_roster(local: &HubInfo, hub: &HubId) -> Self {
         let snapshot = local.membership();
         let entry = snapshot.roster.hub(hub);
-        entry.map(|hub| Self { country: hub.country.to_string(), domain: hub.domain.clone() }).unwrap_or_default()
+        entry.map_or_default(|hub| Self { country: hub.country.to_string(), domain: hub.domain.clone() })
     }
 
     /// The name of the hub's country, for display.

@@ -28,7 +28,7 @@ pub enum AnalysisError {
 
 /// An invalid field in a request.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("invalid `{field}`{}: {reason}", self.position.map(|at| format!(" at character {at}")).unwrap_or_default())]
+#[error("invalid `{field}`{}: {reason}", self.position.map_or_default(|at| format!(" at character {at}")))]
 pub struct QueryError {
     /// The name of the field.
     pub field: &'static str,

@@ -111,7 +111,7 @@ impl ObjectRow {
             let summary = reader.describe_and_log_red_read(handle, grant)?;
             Some(ObjectRowHeading {
                 title: summary.title.unwrap_or_default().to_owned(),
-                organisation: summary.creator.map(|(name, _)| name.to_owned()).unwrap_or_default(),
+                organisation: summary.creator.map_or_default(|(name, _)| name.to_owned()),
                 tags: select_row_tags(summary.tags.into_iter().map(str::to_owned).collect()),
                 times: reader.load_times(handle, grant)?,
             })

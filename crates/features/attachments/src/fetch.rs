@@ -280,7 +280,7 @@ impl FetchManager {
 
             // A damaged or deleted file cannot be resumed. Other disk errors, such as a full disk, may pass.
             FetchInterruption::Disk(error)
-                if file::is_corruption_error(&error) || error.kind() == std::io::ErrorKind::NotFound =>
+                if file::is_corruption_error(&error) || error.kind() == io::ErrorKind::NotFound =>
             {
                 let hint = "`cresset object attachment remove` deletes it; then fetch it again";
                 Err(Problem::hinted(format!("the partial file is unusable: {error}"), hint))

@@ -7,7 +7,6 @@
 //!
 //! The crate is internal to Cresset's programs: its API may change in any release.
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod backup;
 pub mod commands;

@@ -58,7 +58,7 @@ async fn handle_list(service: Service, viewer: Viewer, query: FormFields) -> Pag
     let mut rows =
         read_as_viewer(service, &viewer, move |attachments, reader| attachments.list_summaries(reader, selection))
             .await?;
-    let filter = about.map(|about| format!("&about={}", about.hyphenated())).unwrap_or_default();
+    let filter = about.map_or_default(|about| format!("&about={}", about.hyphenated()));
     let older = (rows.len() > PER_PAGE).then(|| format!("/attachments?from={}{filter}", skip + PER_PAGE));
     rows.truncate(PER_PAGE);
     render(&ListPage { page: viewer.new_page(ATTACHMENTS, "Attachments"), rows, is_filtered: about.is_some(), older })

@@ -343,7 +343,7 @@ impl ConcernService {
 
         // The label is read after the content, so that it also covers a part whose embargo ends in between.
         let Some(opened) = reader.open(&handle)? else { return Ok(None) };
-        let reasons = self.match_object(reader, account, &handle)?.map(|item| item.reasons).unwrap_or_default();
+        let reasons = self.match_object(reader, account, &handle)?.map_or_default(|item| item.reasons);
         let Some(object) = self.read_object_metadata(reader, &handle)? else { return Ok(None) };
         let card = Card::from_object(&object, &reasons, find_reported_time(reader, &handle)?, locale);
         let badges = Vec::from_iter(opened.grant().shows_exercise().then(|| locale.text("exercise")));

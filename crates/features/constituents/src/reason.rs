@@ -130,7 +130,7 @@ impl AssetMatchReason {
             text = locale.label(locale.text("exercise"), text);
         }
 
-        let time = self.time.as_deref().map(|time| locale.format_stated_time(time)).unwrap_or_default();
+        let time = self.time.as_deref().map_or_default(|time| locale.format_stated_time(time));
         let mut facts = vec![self.list_first_vulnerabilities(locale), locale.translate("doubt-", &self.detail), time];
         facts.retain(|fact| !fact.is_empty());
         if !facts.is_empty() {

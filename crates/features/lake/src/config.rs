@@ -181,7 +181,7 @@ mod tests {
 
     fn check(sections: Value) -> String {
         let lakes: Vec<LakeConfig> = serde_json::from_value(sections).unwrap();
-        check_config(&lakes).err().map(|error| error.to_string()).unwrap_or_default()
+        check_config(&lakes).err().map_or_default(|error| error.to_string())
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl MatchingService {
                 continue;
             };
             let Some(holding) = find_local_matches(&self.access, self.hub.id(), reader, &about)? else { continue };
-            let text = request.message.map(|message| message.text).unwrap_or_default();
+            let text = request.message.map_or_default(|message| message.text);
             let at = request.stored;
             revealed.push(IncomingReveal { request: request.id, from: request.from, at, text, holding });
         }

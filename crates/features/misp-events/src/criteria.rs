@@ -460,7 +460,7 @@ impl AttributeCriteria {
             (RestSearchScope::Objects, Some(object)) => (object, ""),
             _ => (attribute, text_field(event, "uuid")),
         };
-        let object_uuid = object.map(|object| text_field(object, "uuid")).unwrap_or_default();
+        let object_uuid = object.map_or_default(|object| text_field(object, "uuid"));
 
         self.passes_flags_and_blocked_tags(attribute)
             && self.matches_type_and_category(attribute)
@@ -478,7 +478,7 @@ impl AttributeCriteria {
     }
 
     fn matches_object(&self, object: Option<&Fields>) -> bool {
-        let field = |key: &str| object.map(|object| text_field(object, key)).unwrap_or_default();
+        let field = |key: &str| object.map_or_default(|object| text_field(object, key));
         if !passes_filter(&self.object_name, [field("name")])
             || !passes_filter(&self.template, [field("template_uuid")])
         {
@@ -490,7 +490,7 @@ impl AttributeCriteria {
 
         // The version may be a number or a string.
         let version =
-            object.and_then(|object| object.get("template_version")).map(Value::to_string).unwrap_or_default();
+            object.and_then(|object| object.get("template_version")).map_or_default(Value::to_string);
         passes_filter(&self.template_version, [version.trim_matches('"')])
     }
 

@@ -150,7 +150,7 @@ impl Revision {
     }
 
     fn list_additions(&self, parent: ElementKey) -> &[(ElementKey, String)] {
-        self.added.get(&parent).map(Vec::as_slice).unwrap_or_default()
+        self.added.get(&parent).map_or_default(Vec::as_slice)
     }
 
     fn has_additions(&self, parent: ElementKey, kind: ElementKind) -> bool {

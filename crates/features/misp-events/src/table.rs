@@ -119,7 +119,7 @@ fn find_column(name: &str) -> Option<&'static str> {
 
 /// The unquoted text of one CSV column for an attribute, which belongs to `event` and possibly to an `object`.
 fn format_cell(column: &str, event: &Fields, object: Option<&Fields>, attribute: &Fields) -> String {
-    let object_field = |key: &str| object.map(|object| text_field(object, key)).unwrap_or_default().to_owned();
+    let object_field = |key: &str| object.map_or_default(|object| text_field(object, key)).to_owned();
 
     match column {
         "object_uuid" => object_field("uuid"),

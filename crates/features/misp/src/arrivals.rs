@@ -118,7 +118,7 @@ impl AttributeTimes {
         let mut contents = BTreeMap::<u64, u64>::new();
         for portion in portions {
             // Attributes inherit their event's labels, so a new label must reach a client that polls attributes.
-            let tags = portion.fields().get("Tag").map(Value::to_string).unwrap_or_default();
+            let tags = portion.fields().get("Tag").map_or_default(Value::to_string);
             let labels = digest(&[tags.as_bytes()]).to_be_bytes();
 
             for (_, attribute) in portion.attributes() {

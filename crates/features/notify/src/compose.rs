@@ -212,7 +212,7 @@ fn add_overdue_details(notice: &mut Notice, config: &ChannelConfig, escalation: 
 
     notice.set_title(&alert.title);
     notice.add_field("From", country_or_placeholder(&entry.from));
-    notice.add_field("Due", &entry.acknowledge_by.map(format_utc_time).unwrap_or_default());
+    notice.add_field("Due", &entry.acknowledge_by.map_or_default(format_utc_time));
     notice.add_paragraph("No acknowledgement from:");
     let mut lines = Vec::new();
     for receipt in missing {
@@ -250,9 +250,9 @@ fn add_alert_details(notice: &mut Notice, alert: &Alert) {
     notice.add_field("Kind", alert.kind.name());
     notice.add_field("Sectors", &alert.sectors.join(", "));
     notice.add_field("Countries", &alert.countries.join(", "));
-    notice.add_field("Aware since", &alert.aware_at.map(format_utc_time).unwrap_or_default());
+    notice.add_field("Aware since", &alert.aware_at.map_or_default(format_utc_time));
     if !alert.cleared {
-        notice.add_field("Acknowledge by", &alert.acknowledge_by.map(format_utc_time).unwrap_or_default());
+        notice.add_field("Acknowledge by", &alert.acknowledge_by.map_or_default(format_utc_time));
     }
 
     if let Some(sensor) = &alert.sensor {

@@ -197,7 +197,7 @@ impl ChannelConfig {
     }
 
     pub(crate) fn describe_destination(&self) -> String {
-        let text = self.parse_destination().map(|destination| destination.to_string()).unwrap_or_default();
+        let text = self.parse_destination().map_or_default(|destination| destination.to_string());
         match self.is_subscribed_to(NotificationTopic::Concerns) && self.account.is_none() {
             true => format!("each constituent's contact address; test messages are sent by {text}"),
             false => text,

@@ -306,7 +306,7 @@ fn build_tls_parameters(egress: &EgressSettings, host: &str) -> Result<TlsParame
 /// Formats the underlying cause without lettre's error category.
 fn format_smtp_error(error: &SmtpError) -> String {
     let cause = std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);
-    let code = error.status().map(|code| format!("{code} ")).unwrap_or_default();
+    let code = error.status().map_or_default(|code| format!("{code} "));
     code + &escape_untrusted(&cause.chars().take(QUOTE_CHARS_MAX).collect::<String>())
 }
 
@@ -349,7 +349,7 @@ impl TokenSource {
             return Ok(token);
         }
 
-        let failed = |reason: String| DeliveryError::Unavailable(format!("`token_url` gives no token: {reason}"));
+        let failed = |reason: String| Unavailable(format!("`token_url` gives no token: {reason}"));
         let (token, lifetime_s) = self.fetch_token().await.map_err(failed)?;
         let renewal = now + Duration::from_secs(lifetime_s.min(LIFETIME_MAX_S).saturating_sub(RENEWAL_MARGIN_S));
         *self.current.lock() = Some((token.clone(), renewal));
@@ -568,7 +568,7 @@ mod tests {
     #[test]
     fn retry_after_is_passed_on_up_to_five_minutes() {
         let pause = |seconds| {
-            DeliveryError::Throttled("busy".into(), Duration::from_secs(seconds)).into_connector_failure().retry_after
+            Throttled("busy".into(), Duration::from_secs(seconds)).into_connector_failure().retry_after
         };
         assert_eq!((pause(7), pause(86_400)), (Some(Duration::from_secs(7)), Some(RETRY_AFTER_MAX)));
     }

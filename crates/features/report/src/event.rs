@@ -278,8 +278,7 @@ fn format_key_point(point: &KeyPoint) -> String {
 
 fn format_comment(comment: Option<&str>) -> String {
     comment
-        .map(|comment| format!("\n  - Comment: {}", escape_markdown(&comment.replace('\n', " "))))
-        .unwrap_or_default()
+        .map_or_default(|comment| format!("\n  - Comment: {}", escape_markdown(&comment.replace('\n', " "))))
 }
 
 fn append_omitted_count(lines: impl Iterator<Item = String>, rest: usize) -> Vec<String> {

@@ -76,12 +76,12 @@ impl Diagnostic for SiemError {
 
             // The server has rejected a request: OpenSearch or Elasticsearch here, Splunk below.
             Self::Refused { action, status, kind, .. } => {
-                let kind = kind.as_ref().map(|kind| format!(", {kind}")).unwrap_or_default();
+                let kind = kind.as_ref().map_or_default(|kind| format!(", {kind}"));
                 let hint = suggest_search_engine_remedy(*status).map(str::to_owned);
                 Problem { message: format!("cannot {action}: HTTP {status}{kind}"), hint }
             }
             Self::Splunk { status, code, .. } => {
-                let code_suffix = code.map(|code| format!(", code {code}")).unwrap_or_default();
+                let code_suffix = code.map_or_default(|code| format!(", code {code}"));
                 let hint = suggest_splunk_remedy(*status, *code).map(str::to_owned);
                 Problem { message: format!("Splunk accepts no events: HTTP {status}{code_suffix}"), hint }
             }

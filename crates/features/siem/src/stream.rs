@@ -82,7 +82,7 @@ impl SiemBatch {
         let before = before.unwrap_or_default();
         if !records.is_empty() {
             let slots = before.slots.max(after.as_ref().map_or(0, |after| after.slots));
-            let entry = ObjectDeliveryState { slots, inputs: None, selection: None, placement: kept, ..before.clone() };
+            let entry = ObjectDeliveryState { slots, inputs: None, selection: None, placement: kept, ..before };
             self.in_flight_states.push((object, Some(entry)));
         }
         self.records.extend(records);

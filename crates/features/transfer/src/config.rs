@@ -163,7 +163,7 @@ mod tests {
             };
             let imports: Vec<ImportConfig> = sections.iter().map(section).collect();
             let outgoing = "/out".into();
-            validate_import_configs(&imports, [&outgoing]).err().map(|error| error.to_string()).unwrap_or_default()
+            validate_import_configs(&imports, [&outgoing]).err().map_or_default(|error| error.to_string())
         };
         assert_eq!(check(&[("north", "/in/north"), ("south", "/in/south")]), "");
         assert!(check(&[("North", "/in")]).contains("`North`: `partner` must"));

@@ -237,7 +237,7 @@ impl AccessService {
 
         let country = || {
             let country = imported_from.or_else(|| snapshot.roster.hub(&handle.origin).map(|hub| hub.country));
-            country.map(|country| country.to_string()).unwrap_or_default()
+            country.map_or_default(|country| country.to_string())
         };
         let default_pap =
             if handle.is_draft() { None } else { self.default_pap.find_pap_amber_replacement(&summary, country) };

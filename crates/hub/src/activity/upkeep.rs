@@ -70,7 +70,7 @@ impl ActivityLog {
             return Ok(None);
         };
         let newest = rows::load_record(&store, number)?;
-        Ok(Some(newest.map(|record| record.last).unwrap_or_default()))
+        Ok(Some(newest.map_or_default(|record| record.last)))
     }
 
     /// Writes everything that is in memory, and marks the run as ended in order.

@@ -112,7 +112,7 @@ impl HubSites {
             DeclarationStatus::HubInactive
         };
 
-        let sites = declaration.map(|declaration| declaration.sites.as_slice()).unwrap_or_default();
+        let sites = declaration.map_or_default(|declaration| declaration.sites.as_slice());
 
         // Split the declared sites into those that stay out of block lists, and the others.
         let refused =
@@ -330,7 +330,7 @@ impl BenignValueService {
         options: &BenignEntryOptions,
     ) -> Result<(BenignEntry, Arc<WarningList>), ServiceError> {
         let list = Arc::new(WarningList::parse(&json).map_err(|error| {
-            let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
+            let cause = std::error::Error::source(&error).map_or_default(|cause| format!(": {cause}"));
             ServiceError::usage_error(format!("cannot import the list: {error}{cause}"))
         })?);
 
@@ -351,7 +351,7 @@ impl BenignValueService {
         let mut removed = Vec::new();
         self.update_and_save_entries(None, |stored| {
             for text in values {
-                let canonical = parse_value(text).map(|value| value.to_string()).unwrap_or_default();
+                let canonical = parse_value(text).map_or_default(|value| value.to_string());
                 // Refusals share this list, but only `remove_site_refusals` may lift them.
                 let is_named = |entry: &BenignEntry| {
                     entry.kind != BenignEntryKind::Refused && (entry.value == *text || entry.value == canonical)

@@ -120,7 +120,7 @@ impl Catalog {
         verified: Option<&VerificationRecord>,
     ) -> (String, CatalogEntry) {
         let ObjectIndexData { title, summary, mut entry, graph } = indexed;
-        entry.set_summary(summary.map(|summary| summary.to_bytes(verified)).unwrap_or_default());
+        entry.set_summary(summary.map_or_default(|summary| summary.to_bytes(verified)));
         if let Some(graph) = graph {
             *self.newest_graph.lock() = Some((record.object_root, graph));
         }
@@ -169,7 +169,7 @@ impl Catalog {
                 // Yield after each version, so that shutdown can cancel the task.
                 for record in self.store.catalog.object_records(&uuid)? {
                     block_in_place(|| self.index_version_if_unindexed(&record))?;
-                    tokio::task::yield_now().await;
+                    yield_now().await;
                 }
 
                 objects += 1;

@@ -99,7 +99,7 @@ impl Catalog {
             return Ok(None);
         }
 
-        let through = roster.hub(publisher).map(|hub| hub.country.to_string()).unwrap_or_default();
+        let through = roster.hub(publisher).map_or_default(|hub| hub.country.to_string());
         let (partner, origin) = match self.verify_origin(roster, publisher, share) {
             Ok(Some(verified)) => verified,
             Err(OriginVerificationError::Store(error)) => return Err(error),

@@ -163,7 +163,7 @@ impl Catalog {
     /// The sectors in the release record of one of our own versions. They include those of assets and inputs.
     pub(super) fn load_released_sectors(&self, record: &ObjectRecord) -> Result<Sectors, StoreError> {
         let table = if record.standing == ObjectStatus::Own { load_release_table(self, record)? } else { None };
-        Ok(table.map(|table| table.victim_sectors()).unwrap_or_default())
+        Ok(table.map_or_default(|table| table.victim_sectors()))
     }
 
     /// Drops the local copies that no hub got, because another hub's object with their UUID is about to be admitted.

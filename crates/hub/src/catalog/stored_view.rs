@@ -156,7 +156,7 @@ impl Catalog {
             let summary = CatalogSummary::from_bytes(details.title.clone(), bytes)?;
             self.summaries_read.fetch_add(1, Ordering::Relaxed);
             let is_small =
-                CatalogSummary::decode_verification_record(bytes) == Some(summary::VerificationRecord::Small);
+                CatalogSummary::decode_verification_record(bytes) == Some(VerificationRecord::Small);
             // The caller gets the summaries of large versions too, but those are never opened here.
             let admitted = admit(number, summary, is_small);
             if is_small { admitted } else { None }

@@ -199,7 +199,6 @@ impl IndexHasher<'_> {
                 )
             }
             HeadlineQuery::Ending(ending) => Vec::from_iter(self.hash_prefix(HEADLINE_WORD, &reverse_word(ending))),
-            _ => Vec::new(),
         };
         terms.into_iter().map(|term| vec![term, self.word_limit_exceeded_term()]).collect()
     }

@@ -152,7 +152,7 @@ pub fn current_signing_status(local: &LocalLog) -> SigningStatus {
     let writer = local.writer.status();
     let reason = match local.state.status() {
         LogStatus::PullingBack { held, of, trouble } => {
-            let trouble = trouble.map(|trouble| format!("; {trouble}")).unwrap_or_default();
+            let trouble = trouble.map_or_default(|trouble| format!("; {trouble}"));
             format!("closed: this disk was restored; {held} of {of} leaves are back from peers{trouble}")
         }
         LogStatus::Diverged { hub, size } => format!(

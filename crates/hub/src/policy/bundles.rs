@@ -124,7 +124,7 @@ pub(super) fn load_last_policy_change(store: &Store, log: &LogId) -> Result<Opti
 /// The usable part of the last policy, for a hub that cannot release.
 fn build_fallback_engine(store: &Store, log: &LogId) -> Result<(Engine, Option<PolicyDigest>), EngineError> {
     let changes = history::load_logged_and_queued_changes(store, log).unwrap_or_default();
-    let digests = changes.last().map(|change| change.bundles.as_slice()).unwrap_or_default();
+    let digests = changes.last().map_or_default(|change| change.bundles.as_slice());
     let load = |digest: &PolicyDigest| load_stored_bundle(store, digest).ok().flatten();
     let above = digests.iter().skip(1).filter_map(load);
     let mut bundles: Vec<PolicyBundle> = std::iter::once(PolicyBundle::baseline()).chain(above).collect();
@@ -237,7 +237,7 @@ pub(super) fn store_bundle_if_digest_matches(
 
 /// Serves the consortium's policy bundle. National bundles are never served.
 pub fn serve_bundle(policy: &PolicyService, digest: &PolicyDigest) -> Result<Vec<u8>, RequestRejection> {
-    let bundle = history::load_stored_bundle(&policy.store, digest).map_err(|error| {
+    let bundle = load_stored_bundle(&policy.store, digest).map_err(|error| {
         tracing::error!(%error, "a policy bundle cannot be read");
         RequestRejection::Failed
     })?;
@@ -248,7 +248,7 @@ pub fn serve_bundle(policy: &PolicyService, digest: &PolicyDigest) -> Result<Vec
 
 /// Whether this hub has the bundle.
 pub fn is_bundle_stored(policy: &PolicyService, digest: &PolicyDigest) -> Result<bool, StoreError> {
-    Ok(history::load_stored_bundle(&policy.store, digest)?.is_some())
+    Ok(load_stored_bundle(&policy.store, digest)?.is_some())
 }
 
 /// Stores the officers' bundle, which may arrive before the roster that names it.

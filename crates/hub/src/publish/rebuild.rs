@@ -315,7 +315,7 @@ impl LoggedRelease {
         for view in &views {
             shares.extend(load_publish_share(&service.store, &view.leaf.log, view.leaf.index)?);
         }
-        Ok(Some(Self { object: *object, audit: part.audit.clone(), table, views, shares }))
+        Ok(Some(Self { object: *object, audit: part.audit, table, views, shares }))
     }
 
     fn root(&self) -> ObjectRoot {

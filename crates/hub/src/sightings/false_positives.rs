@@ -78,7 +78,7 @@ impl FalsePositives {
     }
 
     fn reports_for_value(&self, value: &str) -> &[FalsePositive] {
-        self.index.by_digest.get(&self.key.value_digest(value)).map(Vec::as_slice).unwrap_or_default()
+        self.index.by_digest.get(&self.key.value_digest(value)).map_or_default(Vec::as_slice)
     }
 }
 

@@ -16,7 +16,7 @@ use cresset_policy::detectors::Detectors;
 use cresset_protocol::codec;
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{
-    Country, HeaderDigest, HubId, LeafIndex, ObjectUuid, PolicyDigest, RosterVersion, UnixSeconds,
+    Country, HeaderDigest, HubId, LeafIndex, PolicyDigest, RosterVersion, UnixSeconds,
 };
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};

@@ -154,7 +154,7 @@ impl DataDir {
     /// Rosters that were verified to conflict with final versions of the chain.
     pub(crate) fn load_rival_rosters(&self) -> Result<Vec<SignedRoster>, DataDirError> {
         let file: Option<RosterFile> = self.roster.read_and_decode(RIVAL_ROSTERS, ROSTER_CHAIN_BYTES_MAX)?;
-        Ok(file.map(|file| file.rosters).unwrap_or_default())
+        Ok(file.map_or_default(|file| file.rosters))
     }
 
     pub(crate) fn save_rival_rosters(&self, rosters: &[SignedRoster]) -> Result<(), DataDirError> {

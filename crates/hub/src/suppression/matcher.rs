@@ -539,7 +539,7 @@ mod tests {
     #[test]
     fn a_document_that_is_not_parsed_may_have_any_value() {
         let matcher = SubjectValueMatcher::new("jane.doe@mail.example").unwrap();
-        let document = data_encoding::BASE64.encode(b"%PDF-1.7 without any name\n%%EOF\n");
+        let document = BASE64.encode(b"%PDF-1.7 without any name\n%%EOF\n");
         assert!(!limit_parsing(|| matcher.is_in_content(&document)));
 
         limit_parsing(|| {

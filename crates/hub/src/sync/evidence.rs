@@ -43,7 +43,7 @@ pub(crate) fn restore_frozen_logs(local: &LocalLog, engine: &mut SyncEngine) -> 
 pub fn record_fork(local: &LocalLog, at: TreeSize, share: &EvidenceShare) -> Result<(), StoreError> {
     local.store.logs.put_evidence(&share.log, at, &codec::encode(share))?;
     let directory = local.membership.snapshot().directory.clone();
-    let origin = directory.log(&share.log).map(|known| known.origin.clone()).unwrap_or_default();
+    let origin = directory.log(&share.log).map_or_default(|known| known.origin.clone());
     if share.log == local.id {
         local.writer.convicted();
         tracing::error!(%origin, %at, "THIS HUB'S LOG signed two histories: two nodes run with one key, or its database was restored; nothing more is signed until officers list its next generation");

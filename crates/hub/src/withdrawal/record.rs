@@ -244,7 +244,7 @@ impl Withdrawals {
         // Add the others to it, keyed by the hash of their log entry, and delete their envelopes.
         let LocalWithdrawalRequest { uuid, class, reason, by } = request.clone();
         let class = WithdrawCode(class);
-        let mut all_views = previous.map(|record| record.views).unwrap_or_default();
+        let mut all_views = previous.map_or_default(|record| record.views);
         let mut envelopes = Vec::new();
         for view in new_views {
             all_views.insert(view.leaf.leaf, (view.clone(), class));

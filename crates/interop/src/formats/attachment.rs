@@ -90,8 +90,8 @@ pub struct AttachmentDescription {
 impl AttachmentDescription {
     /// The name that other hubs get in place of a file's own, which may name a victim. It keeps a label and a common ending.
     pub fn withhold_name(name: &str) -> String {
-        let label = signs::in_text(name).tlp.map(|tlp| format!("{tlp} ")).unwrap_or_default();
-        let ending = name.rsplit_once('.').map(|(_, ending)| ending.to_ascii_lowercase()).unwrap_or_default();
+        let label = signs::in_text(name).tlp.map_or_default(|tlp| format!("{tlp} "));
+        let ending = name.rsplit_once('.').map_or_default(|(_, ending)| ending.to_ascii_lowercase());
         let is_common = EXTENSIONS.split(' ').any(|common| common == ending);
         format!("{label}file.{}", if is_common { &ending } else { "bin" })
     }
@@ -196,7 +196,7 @@ impl Manifest {
     }
 
     /// The document to publish. No other form of the manifest contains the key.
-    pub fn document(&self, key: &ContentKey) -> serde_json::Value {
+    pub fn document(&self, key: &ContentKey) -> Value {
         let mut document = serde_json::to_value(self).unwrap_or_default();
         if let Some(members) = document.as_object_mut() {
             members.insert(KEY.to_owned(), data_encoding::HEXLOWER.encode(&key.0).into());
@@ -272,7 +272,7 @@ impl ContentKey {
         })
     }
 
-    fn from_document(document: &serde_json::Value) -> Option<Self> {
+    fn from_document(document: &Value) -> Option<Self> {
         digest::parse(document.get(KEY)?.as_str()?).map(Self)
     }
 }

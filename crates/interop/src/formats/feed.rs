@@ -396,7 +396,7 @@ fn has_tlp_tag(tags: &[serde_json::Value]) -> bool {
 }
 
 fn derive_feed_uuid(secret: &[u8; 32], owner: Option<ObjectUuid>, name: &str) -> ObjectUuid {
-    let owner = owner.map(|owner| owner.hyphenated()).unwrap_or_default();
+    let owner = owner.map_or_default(|owner| owner.hyphenated());
     derive_keyed_uuid(secret, &[owner.as_bytes(), name.as_bytes()])
 }
 

@@ -372,10 +372,10 @@ fn find_yaml_value<'s>(source: &'s str, key: &str) -> &'s str {
 fn read_yara_metadata(source: &str) -> Vec<(PassageKind, &str)> {
     let is_header = |line: &&str| ["rule ", "private ", "global "].iter().any(|start| line.starts_with(start));
     let header = source.lines().map(str::trim_start).find(is_header).and_then(|line| line.split('{').next());
-    let tags = header.and_then(|header| header.split_once(':')).map(|(_, tags)| tags).unwrap_or_default();
+    let tags = header.and_then(|header| header.split_once(':')).map_or_default(|(_, tags)| tags);
     let mut found: Vec<_> = tags.split_whitespace().map(|tag| (PassageKind::Tag, tag)).collect();
 
-    let mut rest = source.split_once("meta:").map(|(_, rest)| rest).unwrap_or_default();
+    let mut rest = source.split_once("meta:").map_or_default(|(_, rest)| rest);
     while let Some((key, value, after)) = parse_yara_field(rest) {
         match classify_yara_field(&key.to_ascii_lowercase()) {
             Some(PassageKind::Description) => found.push((PassageKind::Description, value)),

@@ -222,7 +222,7 @@ fn validate_and_extract_tls_binding<S>(
 
 /// Length as u32 big-endian, then that many bytes.
 async fn write_frame<W: AsyncWrite + Unpin>(stream: &mut W, frame: &[u8]) -> io::Result<()> {
-    let length = u32::try_from(frame.len()).map_err(|_| io::ErrorKind::InvalidInput)?;
+    let length = u32::try_from(frame.len()).map_err(|_| ErrorKind::InvalidInput)?;
     stream.write_all(&[&length.to_be_bytes(), frame].concat()).await?;
     stream.flush().await
 }

@@ -92,7 +92,7 @@ pub(crate) fn build(
     let transport = tunnels
         .or_transport(tcp)
         .and_then(move |stream, endpoint| {
-            upgrade_connection(shared_handshaker.clone(), slots.clone(), sessions.clone(), stream, endpoint)
+            upgrade_connection(shared_handshaker.clone(), slots.clone(), sessions, stream, endpoint)
                 .map_err(|error| io::Error::other(handshake::describe_handshake_error(&error)))
         })
         .boxed();

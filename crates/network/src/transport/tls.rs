@@ -77,7 +77,7 @@ impl ShownCertificate {
     /// # Errors
     /// [`TlsError::BadCertificate`] if it does not parse.
     pub fn read(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
-        let parsed = webpki::EndEntityCert::try_from(certificate).map_err(|_| TlsError::BadCertificate)?;
+        let parsed = EndEntityCert::try_from(certificate).map_err(|_| TlsError::BadCertificate)?;
         Ok(Self { key: SpkiDigest(sha256(&parsed.subject_public_key_info())), serial: Serial::new(parsed.serial()) })
     }
 }
@@ -177,7 +177,7 @@ fn build_crypto_provider() -> CryptoProvider {
 /// Detects a key mismatch locally; otherwise it would surface as an obscure handshake error at the peer.
 fn check_key_matches(identity: &TlsIdentity) -> Result<(), TlsError> {
     let leaf = identity.chain.first().ok_or(TlsError::NoCertificate)?;
-    let leaf = webpki::EndEntityCert::try_from(leaf).map_err(|_| TlsError::BadCertificate)?;
+    let leaf = EndEntityCert::try_from(leaf).map_err(|_| TlsError::BadCertificate)?;
     let key = identity.keys.p384(&identity.key).map_err(|_| TlsError::NoKey(identity.key.as_str().into()))?;
     if *leaf.subject_public_key_info() == *p384_spki(&key) { Ok(()) } else { Err(TlsError::KeyMismatch) }
 }

@@ -5,7 +5,6 @@
 //!
 //! The crate is internal to the node: its Rust API may change in any release. The JSON may not.
 
-#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic))]
 
 pub mod caller;
 pub mod client;

@@ -275,7 +275,7 @@ impl Drop for PendingOrder {
             Some(_) => (unfinished_kind, " (failed)"),
             None => (unfinished_kind, " (outcome unknown)"),
         };
-        let object = written.map(|uuid| format!(" {}", uuid.hyphenated())).unwrap_or_default();
+        let object = written.map_or_default(|uuid| format!(" {}", uuid.hyphenated()));
         self.activity.record_order(kind, self.user, format!("{}{object}{note}", self.text));
     }
 }

@@ -206,8 +206,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_stalled_body_times_out() {
-        let begun = futures::stream::iter([Ok::<_, std::io::Error>("{")]);
-        let body = Body::from_stream(begun.chain(futures::stream::pending()));
+        let begun = stream::iter([Ok::<_, io::Error>("{")]);
+        let body = Body::from_stream(begun.chain(stream::pending()));
         let throughput = MinThroughput { grace: Duration::from_millis(50), ..MIN_THROUGHPUT };
         assert!(timeout(MIN_THROUGHPUT.grace, read_body_with_throughput(throughput, body, 9)).await.unwrap().is_err());
     }

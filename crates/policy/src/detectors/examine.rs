@@ -285,7 +285,7 @@ impl<'a> UnitSplitter<'a> {
             // An element's units are contiguous, so the first unit outside it ends the element.
             while self.enclosing.pop_if(|(element, _)| !first.path.starts_with(element)).is_some() {}
         }
-        self.enclosing.last().map(|(_, restriction)| restriction.clone()).unwrap_or_default()
+        self.enclosing.last().map_or_default(|(_, restriction)| restriction.clone())
     }
 
     /// Returns the restriction on the whole unit, and the restricted fields that can be split off.

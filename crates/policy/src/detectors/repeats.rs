@@ -414,7 +414,7 @@ impl Restriction {
 
     /// A short description for the publisher.
     pub(super) fn describe(&self) -> String {
-        let mut parts = self.limits.as_ref().map(describe_limits).unwrap_or_default();
+        let mut parts = self.limits.as_ref().map_or_default(describe_limits);
 
         match self.role {
             IdentifierRole::Attacker => {}

@@ -350,7 +350,7 @@ impl<'a> KnownRoles<'a> {
 
     fn get_or_collect_roles(&self) -> &Roles {
         self.roles.get_or_init(|| {
-            self.source.map(|(schema, units, assets)| collect_roles(schema, units, assets)).unwrap_or_default()
+            self.source.map_or_default(|(schema, units, assets)| collect_roles(schema, units, assets))
         })
     }
 

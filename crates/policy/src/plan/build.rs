@@ -47,7 +47,7 @@ pub fn plan_release_in(
     let unit_classes = UnitClasses::classify(schema, object, &units, &victims);
 
     let audit = build_decision_table(engine, object, &unit_classes, &recipients, addressing, situation)?;
-    let domain = |hub: &HubId| recipients.get(hub).map(|recipient| recipient.domain.clone()).unwrap_or_default();
+    let domain = |hub: &HubId| recipients.get(hub).map_or_default(|recipient| recipient.domain.clone());
     build_plan(engine, audit, units, &domain)
 }
 

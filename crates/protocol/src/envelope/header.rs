@@ -436,7 +436,7 @@ pub(super) fn encode_map(map: &HeaderMap, extensions: &HeaderExtensions) -> Vec<
 /// Converts a wire-form header to the full form by prepending keys 0 and 1, without interpreting the other entries.
 fn wire_to_full_form(wire: &[u8], consortium: &ConsortiumId, log: &LogId) -> Result<Vec<u8>, HeaderError> {
     if wire.len() > HEADER_BYTES_MAX {
-        return Err(codec::CodecError::TooLarge { len: wire.len(), max: HEADER_BYTES_MAX }.into());
+        return Err(CodecError::TooLarge { len: wire.len(), max: HEADER_BYTES_MAX }.into());
     }
     codec::check_canonical(wire)?;
 

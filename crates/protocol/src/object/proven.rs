@@ -236,7 +236,7 @@ mod tests {
         assert_eq!(known(&proven), 1);
         assert_eq!(proven.verify(&bytes, &share(&tree, Tlp::Green)).unwrap_err(), ViewError::ShareMarkingTooWeak);
         let at = bytes.iter().rposition(|byte| *byte == b'x').unwrap();
-        let mut forged = bytes.clone();
+        let mut forged = bytes;
         forged[at] = b'y';
         assert_eq!(proven.verify(&forged, &strict).unwrap_err(), ViewError::Root);
         // Invalid views are not cached, nor is a local view that does not match the share.

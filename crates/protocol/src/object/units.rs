@@ -373,7 +373,7 @@ impl PackedUnitPage {
         out.encode(unit.uuid)?;
 
         let prefix = unit.common_path_prefix();
-        let previous_prefix = self.last.as_ref().map(LastUnit::prefix).unwrap_or_default();
+        let previous_prefix = self.last.as_ref().map_or_default(LastUnit::prefix);
         let unchanged_steps = previous_prefix.iter().zip(prefix).take_while(|(old, new)| old == new).count();
         out.encode(unchanged_steps)?.encode(prefix.len())?;
         for step in prefix.iter().skip(unchanged_steps) {
@@ -467,7 +467,7 @@ fn decode_header(
     let (kind, type_name, marking_number, count): (_, _, usize, _) = decoder.decode()?;
     let marking = markings.get(marking_number).expect("a packed unit has its marking").clone();
 
-    let mut attributes = previous.map(|unit| Arc::unwrap_or_clone(unit).attributes).unwrap_or_default();
+    let mut attributes = previous.map_or_default(|unit| Arc::unwrap_or_clone(unit).attributes);
     attributes.resize_with(count, || Attribute { path: Path::new(), value: String::new() });
     Ok(Arc::new(Unit { kind, type_name, uuid: None, marking, attributes }))
 }
@@ -554,7 +554,7 @@ mod tests {
         }
         assert_eq!(units.at([5, 5, 6].into_iter()).count(), 1, "numbers ascend");
         assert_eq!(units.at([5, 9_000].into_iter()).count(), 1);
-        assert!(units.clone().into_iter().eq(all));
+        assert!(units.into_iter().eq(all));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! The baselines are measured in the same run: appending the same bytes to a plain file with as many syncs, the raw data size, and
 //! opening an empty database. `CRESSET_GROWTH_SVG` names a file for the plot.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a benchmark fails loudly")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a benchmark fails loudly")]
 
 #[path = "../../tests/support/mod.rs"]
 mod support;

@@ -245,7 +245,7 @@ impl StoredEntry {
     }
 
     fn common_terms(&self) -> &[u8] {
-        self.common.as_ref().map(|common| common.as_slice()).unwrap_or_default()
+        self.common.as_ref().map_or_default(|common| common.as_slice())
     }
 }
 

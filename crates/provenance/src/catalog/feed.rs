@@ -316,7 +316,7 @@ impl Catalog {
     /// The tag covers the entry. After a restore its number may refer to another change, and a client would silently skip some.
     fn compute_cursor_tag(&self, cursor: Cursor) -> Result<[u8; TAG_BYTES]> {
         let entry = scan_entries_from(&self.db, cursor.0).next().transpose()?.filter(|entry| entry.number == cursor.0);
-        let bytes = entry.as_ref().map(|entry| entry.bytes.as_slice()).unwrap_or_default();
+        let bytes = entry.as_ref().map_or_default(|entry| entry.bytes.as_slice());
         self.compute_cursor_mac(&[b"tag", &cursor.0.to_be_bytes(), bytes])
     }
 

@@ -207,7 +207,7 @@ mod tests {
         assert!(writer.add_listed_file("rosters/1", b"below a file").is_err());
         drop(writer);
 
-        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
         assert!(BundleWriter::create(destination, UnixSeconds(0), 0o644).is_ok());
     }
 }

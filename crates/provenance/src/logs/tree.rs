@@ -120,7 +120,7 @@ impl EdgeTiles {
 
     /// The hashes in the partial (rightmost) tile of a level.
     fn level_hashes(&self, level: u8) -> &[NodeHash] {
-        self.levels.get(usize::from(level)).map(Vec::as_slice).unwrap_or_default()
+        self.levels.get(usize::from(level)).map_or_default(Vec::as_slice)
     }
 
     /// Appends one leaf hash; `on_full_tile` gets every tile that it completes, with level and number.

@@ -55,7 +55,7 @@ pub(super) fn find_metadata_fixes(bytes: &[u8]) -> Vec<Fix> {
     };
 
     let mut handles = vec![footer.metaindex, footer.index];
-    handles.extend(footer.metaindex.data(bytes).map(parse_metaindex).unwrap_or_default());
+    handles.extend(footer.metaindex.data(bytes).map_or_default(parse_metaindex));
     let fix = |handle: &Handle| {
         let block = bytes.get(handle.offset..handle.end()?)?;
         find_block_fix(block).map(|fix| Fix { offset: handle.offset + fix.offset, ..fix })

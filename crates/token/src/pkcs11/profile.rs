@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn every_profile_parses_and_names_are_unique() {
-        let names: std::collections::BTreeSet<_> = built_in_profiles().map(|profile| profile.name).collect();
+        let names: BTreeSet<_> = built_in_profiles().map(|profile| profile.name).collect();
         assert_eq!(names.len(), PROFILES.len());
     }
 

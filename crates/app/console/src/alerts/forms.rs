@@ -93,7 +93,7 @@ pub(super) fn severity_options() -> SelectOptions {
 }
 
 /// The alert kinds that a person can choose. Sensor reports come from machines, and early warnings from existing alerts.
-fn kind_options() -> SelectOptions {
+pub(super) fn kind_options() -> SelectOptions {
     let kinds = AlertKind::ALL.iter().filter(|kind| !matches!(kind, AlertKind::Sensor | AlertKind::EarlyWarning));
     kinds.map(|kind| (kind.to_string(), cresset_alerts::name_alert_kind(*kind))).collect()
 }

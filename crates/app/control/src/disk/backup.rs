@@ -568,7 +568,7 @@ mod tests {
         assert!(losses("2 49 1\n").contains("journal/ lacks"));
         assert!(losses("2 50 0\n").contains("suppressed.cbor lacks"));
 
-        std::fs::write(folder.path().join(FILE), "2 50 1").unwrap();
+        fs::write(folder.path().join(FILE), "2 50 1").unwrap();
         assert!(losses("2 50 1\n").contains("does not hold the inventory"));
     }
 }

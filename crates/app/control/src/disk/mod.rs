@@ -239,7 +239,7 @@ impl StoreCheckScope<'_> {
     /// Repairs a database that no process has open.
     pub fn repair_store(
         self,
-        path: &std::path::Path,
+        path: &Path,
         keys: KeyAccess,
         progress: &(dyn Fn(FsckProgress<'_>) + Sync),
     ) -> Result<(Store, RepairOutcome), StoreError> {

@@ -227,7 +227,7 @@ pub struct ObjectResponse {
     /// Each unit held, with its marking.
     pub units: Vec<UnitLabel>,
     /// The native document rebuilt from what this hub holds.
-    pub native: serde_json::Value,
+    pub native: Value,
     /// Whether the object's log leaf is signed, and witnessed by other hubs.
     pub anchoring: Anchoring,
     /// Whether the leaf's inclusion in the owner's log was verified for this response.

@@ -167,7 +167,7 @@ pub fn run_policy_command<E: From<CommandError>>(
         PolicyCommand::Adopt(arguments) => adopt_policy(&client()?, arguments, output),
         PolicyCommand::Show { layer } => show_policy(&client()?, layer.map(Into::into), output),
         PolicyCommand::History => {
-            let history = client()?.call(policy::HISTORY, &()).map_err(CommandError::from)?;
+            let history = client()?.call(super::HISTORY, &()).map_err(CommandError::from)?;
             output.print_success(&history, text::render_history)
         }
         PolicyCommand::Rollback(request) => submit_policy_change(&client()?, super::ROLL_BACK, request, output),
@@ -200,7 +200,7 @@ fn adopt_policy(client: &ControlClient, arguments: &AdoptArguments, output: Outp
         policies: source.text().to_owned(),
         reason: arguments.reason.clone().unwrap_or_default(),
     };
-    submit_policy_change(client, policy::ADOPT, &request, output)
+    submit_policy_change(client, super::ADOPT, &request, output)
         .inspect(|_| _ = print_policy_warnings(client, &source))
         .inspect_err(|_| print_policy_errors(client, &source))
 }
@@ -210,7 +210,7 @@ fn print_unknown_names(client: &ControlClient, source: &PolicySourceText) {
     let request = PreviewRequest { policies: source.text().to_owned(), from: None };
 
     // The next call reports a policy that does not load, or a hub that does not answer.
-    for (rule, name) in client.call(policy::names::UNKNOWN_NAMES, &request).unwrap_or_default() {
+    for (rule, name) in client.call(super::names::UNKNOWN_NAMES, &request).unwrap_or_default() {
         let _ = writeln!(
             io::stderr(),
             "warning: rule `{rule}` names `{name}`, which this hub does not know; is it misspelt?"
@@ -226,7 +226,7 @@ fn preview_policy(client: &ControlClient, source: &PolicySourceText, output: Out
     let mut request = PreviewRequest { policies: source.text().to_owned(), from: None };
     let mut total = PreviewResponse::default();
     loop {
-        let page = client.call(policy::PREVIEW, &request)?;
+        let page = client.call(super::PREVIEW, &request)?;
         total.examined += page.examined;
         page.effects.0.into_iter().for_each(|(cause, group)| total.effects.add(cause, group));
 
@@ -240,7 +240,7 @@ fn preview_policy(client: &ControlClient, source: &PolicySourceText, output: Out
 }
 
 fn show_policy(client: &ControlClient, layer: Option<Layer>, output: Output) -> CommandResult {
-    let answer = client.call(policy::SHOW, &())?;
+    let answer = client.call(super::SHOW, &())?;
     let Some(layer) = layer else {
         return output.print_success(&answer, text::render_active_policy);
     };

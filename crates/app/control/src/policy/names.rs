@@ -15,7 +15,7 @@ use crate::connectors::ConnectorRegistry;
 
 /// Request: `{"policies": "..."}`.
 /// Response: pairs of a rule's id and a source, country or group in it that this hub does not know.
-const UNKNOWN_NAMES: Operation<PreviewRequest, Vec<(String, String)>> =
+pub(super) const UNKNOWN_NAMES: Operation<PreviewRequest, Vec<(String, String)>> =
     Operation::post("/v1/policy/unknown-names").up_to(ESCAPED_BUNDLE_BYTES_MAX).reading();
 
 #[derive(Clone)]

@@ -264,7 +264,7 @@ fn answer_case(client: &ControlClient, arguments: &ReviewAnswerArguments, output
         files::write_private(path, document.as_bytes())?;
     }
     output.print(&answer, |answer| render_answered_case(answer, &PublishText::new(output)));
-    Ok(answer.published.as_ref().map_or(ExitCode::Ok, cresset_api::output::publish::exit_code))
+    Ok(answer.published.as_ref().map_or(ExitCode::Ok, publish::exit_code))
 }
 
 /// Renders the list of review cases.
@@ -323,7 +323,7 @@ fn render_case(answer: &ReviewCaseResponse) -> String {
     format!("{}\n{}\nWhat you can do\n{advice}", facts.render(), units.render())
 }
 
-fn render_answered_case(answer: &AnsweredCase, text: &publish::PublishText) -> String {
+fn render_answered_case(answer: &AnsweredCase, text: &PublishText) -> String {
     let reminder = match escape_untrusted(&answer.at_the_source).to_string() {
         change if change.is_empty() => {
             "This hub remembers the answer for as long as that content does not change.\n".to_owned()

@@ -522,11 +522,11 @@ fn build_tag_and_distribution_fields(marking: &Marking, hubs: &BTreeSet<HubId>) 
 /// Writes the marking's limits on recipients, time and use as `cresset:` tags.
 fn format_condition_tags(marking: &Marking) -> Vec<String> {
     let mut conditions = vec![
-        ("releasable-to", marking.releasable_to.as_ref().map(join_with_commas).unwrap_or_default()),
+        ("releasable-to", marking.releasable_to.as_ref().map_or_default(join_with_commas)),
         ("not-releasable-to", join_with_commas(&marking.not_releasable_to)),
         ("not-releasable-to-hubs", join_with_commas(&marking.not_releasable_to_hubs)),
-        ("not-before", marking.not_before.map(|end| format_utc_time(end.0)).unwrap_or_default()),
-        ("destroy-by", marking.destroy_by.map(|limit| format_utc_time(limit.0)).unwrap_or_default()),
+        ("not-before", marking.not_before.map_or_default(|end| format_utc_time(end.0))),
+        ("destroy-by", marking.destroy_by.map_or_default(|limit| format_utc_time(limit.0))),
     ];
 
     // Consent to private matching and a copyright notice concern only the object's own content.

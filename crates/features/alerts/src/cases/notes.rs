@@ -196,7 +196,7 @@ pub(super) fn read_timeline_entries(
             // If the reader may not see the object, its comment is hidden too.
             let Some(object_id) = parse_uuid_field(link, "related_object_uuid") else { continue };
             let Some(object) = describe_linked_object(hub, reader, &object_id)? else { continue };
-            let text = comment.map(|note| get_text(note, "note")).unwrap_or_default();
+            let text = comment.map_or_default(|note| get_text(note, "note"));
             entries.push(build_timeline_entry(hub, opened, &event, link, text, Some(object)));
         }
     }

@@ -34,7 +34,7 @@ pub(super) fn format_send_outcome(what: &str, sent: &AlertSendResult, without_hu
 }
 
 pub(super) fn format_acknowledgement(entry: &AlertEntry) -> String {
-    let at = entry.acknowledged.map(|at| format!(" at {}", format_utc_time(at))).unwrap_or_default();
+    let at = entry.acknowledged.map_or_default(|at| format!(" at {}", format_utc_time(at)));
     format!("Alert {} from {} acknowledged{at}.\n", entry.id, country_or_placeholder(&entry.from))
 }
 
@@ -44,7 +44,7 @@ pub(super) fn format_alert_list(list: &AlertList) -> String {
     }
     let mut out = String::new();
     for entry in &list.alerts {
-        let severity = entry.alert.as_ref().map(|alert| format!("{}  ", alert.severity)).unwrap_or_default();
+        let severity = entry.alert.as_ref().map_or_default(|alert| format!("{}  ", alert.severity));
         let from = country_or_placeholder(&entry.from);
         let stored = format_utc_time(entry.stored);
         out += &format!("{}  {stored}  from {from}  {severity}{}  {}\n", entry.id, entry.tlp, state_label(entry));
@@ -183,8 +183,8 @@ fn format_alert_content(alert: &Alert, mut facts: Table) -> String {
 /// Adds a row for each short field of an alert.
 fn add_alert_rows(facts: &mut Table, alert: &Alert) {
     add_non_empty_row(facts, "severity", &format!("{}, {}", alert.severity, alert.kind));
-    add_non_empty_row(facts, "aware", &alert.aware_at.map(format_utc_time).unwrap_or_default());
-    add_non_empty_row(facts, "acknowledge by", &alert.acknowledge_by.map(format_utc_time).unwrap_or_default());
+    add_non_empty_row(facts, "aware", &alert.aware_at.map_or_default(format_utc_time));
+    add_non_empty_row(facts, "acknowledge by", &alert.acknowledge_by.map_or_default(format_utc_time));
     add_non_empty_row(facts, "sectors", &alert.sectors.join(", "));
     add_non_empty_row(facts, "countries", &alert.countries.join(", "));
     add_non_empty_row(facts, "related", &alert.related.join(", "));
@@ -209,7 +209,7 @@ fn add_non_empty_row(facts: &mut Table, name: &str, value: &str) {
 }
 
 fn format_escalation(Escalation { entry, missing }: &Escalation) -> String {
-    let deadline = entry.acknowledge_by.map(format_utc_time).unwrap_or_default();
+    let deadline = entry.acknowledge_by.map_or_default(format_utc_time);
     let remedy = if entry.own {
         missing.iter().map(format_duty_contacts).collect()
     } else {

@@ -97,7 +97,7 @@ pub fn run_lookup_command(client: &ControlClient, arguments: &LookupArguments, o
 fn format_profile(profile: &SubjectProfile) -> String {
     let name = escape_untrusted(&profile.name);
     let verdict = profile.verdict.label();
-    let score = profile.score.map(|score| format!(", score {score}")).unwrap_or_default();
+    let score = profile.score.map_or_default(|score| format!(", score {score}"));
     let explanation = format!("{} {}", escape_untrusted(&profile.explanation), profile.coverage.describe());
 
     let mut sections = build_reporter_table(profile).render_section("Reported by");
@@ -105,9 +105,9 @@ fn format_profile(profile: &SubjectProfile) -> String {
     sections += &build_co_occurrence_table(profile).render_section("Seen with");
     sections += &build_object_table(profile).render_section("Objects");
 
-    let identity = profile.entity.as_ref().map(format_entity_identity).unwrap_or_default();
-    let details = profile.entity.as_ref().map(format_entity_techniques_and_mentions).unwrap_or_default();
-    let blocking = profile.blocking.as_ref().map(|blocking| blocking.describe() + ".\n").unwrap_or_default();
+    let identity = profile.entity.as_ref().map_or_default(format_entity_identity);
+    let details = profile.entity.as_ref().map_or_default(format_entity_techniques_and_mentions);
+    let blocking = profile.blocking.as_ref().map_or_default(|blocking| blocking.describe() + ".\n");
     format!(
         "{name} ({}): {verdict}{score}\n{}\n{blocking}{identity}{sections}{details}",
         profile.kind,
@@ -199,7 +199,7 @@ fn format_entity_identity(entity: &EntityProfile) -> String {
         candidates.add_row([topic]);
     }
 
-    let notice = entity.notice.as_deref().map(|notice| escape_untrusted(notice) + "\n").unwrap_or_default();
+    let notice = entity.notice.as_deref().map_or_default(|notice| escape_untrusted(notice) + "\n");
     notice
         + &candidates.render_section("The name is an alias of each of these")
         + &table.render_section("What catalogues say")

@@ -90,8 +90,7 @@ fn format_import_result(
     let version = catalogue
         .version
         .as_deref()
-        .map(|version| format!(", version {}", escape_untrusted(version)))
-        .unwrap_or_default();
+        .map_or_default(|version| format!(", version {}", escape_untrusted(version)));
     format!("{what} {}{version}: {} entries, {added} new, {removed} removed.\n", catalogue.name, catalogue.entries)
 }
 

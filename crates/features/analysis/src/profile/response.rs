@@ -310,7 +310,7 @@ impl TechniqueUse {
             id: id.to_owned(),
             name: name.to_owned(),
             domain: entity.and_then(|entity| entity.domain.as_deref()).unwrap_or(by_number).to_owned(),
-            tactics: entity.map(|entity| entity.tactics.clone()).unwrap_or_default(),
+            tactics: entity.map_or_default(|entity| entity.tactics.clone()),
             objects,
         }
     }

@@ -108,8 +108,8 @@ impl ReferenceCatalogue {
     /// The names of malware, known to a catalogue or not, that can hardly mean anything else.
     fn list_distinctive_spellings_of_malware(&self, topic: &Topic) -> Vec<String> {
         let entity = self.find_entity(topic);
-        let mut names = entity.map(list_distinctive_malware_names).unwrap_or_default();
-        names.extend(entity.map(build_malware_phrases).unwrap_or_default());
+        let mut names = entity.map_or_default(list_distinctive_malware_names);
+        names.extend(entity.map_or_default(build_malware_phrases));
 
         let bare = strip_platform(&topic.name);
         if is_distinctive_entity_name(bare, usize::MAX) && (entity.is_none() || bare != topic.name) {
@@ -162,7 +162,7 @@ impl ReferenceCatalogue {
     /// The alternative terms of the objects that state a topic: its spellings and UUIDs, and those of its sub-techniques.
     pub fn build_explicit_topic_terms(&self, topic: &Topic) -> Vec<SearchTerm> {
         let entity = self.find_entity(topic);
-        let children = entity.map(|entity| self.list_sub_techniques(entity)).unwrap_or_default();
+        let children = entity.map_or_default(|entity| self.list_sub_techniques(entity));
         let mut topics = BTreeSet::from_iter(self.list_spellings(topic));
         if topic.kind == TopicKind::Malware {
             let preferred = entity.map_or(topic, |entity| &entity.topic);
@@ -189,7 +189,7 @@ impl ReferenceCatalogue {
 
     /// The [terms](Self::build_search_terms) of the one entity that a bare name means. Empty if it is unknown or ambiguous.
     pub fn build_search_terms_for_name(&self, name: &str) -> Vec<SearchTerm> {
-        self.find_entity_by_name(name).map(|entity| self.build_search_terms(&entity.topic)).unwrap_or_default()
+        self.find_entity_by_name(name).map_or_default(|entity| self.build_search_terms(&entity.topic))
     }
 
     /// The entity that a bare name means. An actor goes before the malware that is named after it.

@@ -30,7 +30,7 @@ struct ReferenceFile {
     objects: Option<AttackObjects>,
     values: Option<GalaxyClusters>,
     #[serde(default)]
-    version: serde_json::Value,
+    version: Value,
 }
 
 /// Parses a bundle of ATT&CK or the clusters of a galaxy. Refuses a file that is too large or describes nothing.
@@ -102,7 +102,7 @@ struct AttackObject {
     x_mitre_deprecated: Option<bool>,
     x_mitre_domains: Option<Vec<String>>,
     x_mitre_shortname: Option<String>,
-    x_mitre_version: Option<serde_json::Value>,
+    x_mitre_version: Option<Value>,
 }
 
 #[derive(Deserialize)]

@@ -56,7 +56,7 @@ impl ObjectSearchCursor {
         let start = match self.start {
             PageStart::After(position) => encode_position(position),
             PageStart::Ranked(group, below) => {
-                let after = group.after.map(encode_position).unwrap_or_default();
+                let after = group.after.map_or_default(encode_position);
                 let below = below.map(|Rank { in_headlines, score, reported, position }| {
                     format!(".{}.{score}.{reported}.{}", u8::from(in_headlines), encode_position(position))
                 });

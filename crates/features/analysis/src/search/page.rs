@@ -76,7 +76,7 @@ impl SearchPage {
                 &format_utc_time(object.stored_at),
                 &object.tags.join(" | "),
                 snippet.as_ref().map_or("", |snippet| snippet.field.as_str()),
-                &snippet.as_ref().map(Snippet::format_line).unwrap_or_default(),
+                &snippet.as_ref().map_or_default(Snippet::format_line),
                 object.imported_from.as_deref().unwrap_or_default(),
                 &object.format_reported_day(),
             ]);

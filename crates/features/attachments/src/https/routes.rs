@@ -157,7 +157,7 @@ fn require_content_or_start_fetch(
 
     let here = summary.bytes_here;
     let size = summary.manifest.size;
-    let waiting_note = summary.problem.map(|problem| format!(" The fetch is waiting: {problem}.")).unwrap_or_default();
+    let waiting_note = summary.problem.map_or_default(|problem| format!(" The fetch is waiting: {problem}."));
     let message =
         format!("The hub is fetching the content from its origin, and has {here} of {size} bytes.{waiting_note}");
     let seconds = (size.saturating_sub(here) / EXPECTED_BYTES_PER_S).clamp(1, RETRY_S_MAX);

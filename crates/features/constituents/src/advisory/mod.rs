@@ -189,7 +189,7 @@ impl Advisory {
             asset: asset.to_owned(),
             status,
             value: label.to_owned(),
-            detail: doubt.map(MatchUncertainty::description).unwrap_or_default(),
+            detail: doubt.map_or_default(MatchUncertainty::description),
             time: None,
             exercise: self.is_exercise,
             vulnerabilities: Vec::new(),

@@ -310,7 +310,7 @@ fn parse_relationship(definition: &Value) -> Option<Relationship<'_>> {
 }
 
 pub(super) fn iter_array_field<'d>(parent: &'d Value, key: &str) -> std::slice::Iter<'d, Value> {
-    parent.get(key).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default().iter()
+    parent.get(key).and_then(Value::as_array).map_or_default(Vec::as_slice).iter()
 }
 
 pub(super) fn get_text<'d>(parent: &'d Value, key: &str) -> Option<&'d str> {

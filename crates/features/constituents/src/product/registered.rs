@@ -218,7 +218,7 @@ impl RegisteredProduct {
     fn match_spelling(&self, registered: &[Word], name: &ListedName) -> Option<NameFit> {
         // Two package URLs must agree in type, namespace and name.
         if self.is_package() && name.is_package() {
-            let namespace = name.vendors.first().map(|vendor| join_words(vendor)).unwrap_or_default();
+            let namespace = name.vendors.first().map_or_default(|vendor| join_words(vendor));
             let is_same = self.product.package_type == name.package_type
                 && join_words(&self.vendor) == namespace
                 && join_words(registered) == join_words(&name.words);

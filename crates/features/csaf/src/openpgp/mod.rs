@@ -169,7 +169,7 @@ pub(crate) struct SigningKey {
 impl SigningKey {
     /// Derives the key from a seed. The creation time `created` is part of its fingerprint.
     pub(crate) fn from_seed(seed: &[u8; 32], created: u32) -> Result<Self, PgpError> {
-        let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|_| PgpError::Malformed)?;
+        let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|_| Malformed)?;
         let point = encode_multiprecision_integer(&[&[0x40][..], pair.public_key().as_ref()].concat());
         let public =
             [&[4][..], &created.to_be_bytes(), &[EDDSA, ED25519_OID.len() as u8], ED25519_OID, &point].concat();

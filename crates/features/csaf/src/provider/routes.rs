@@ -338,7 +338,7 @@ fn build_feed(base: &str, path: &str, title: &str, entries: &[AdvisoryEntry]) ->
         "title": title,
         "link": [{ "rel": "self", "href": format!("{base}/{path}") }],
         "category": [{ "scheme": "urn:ietf:params:rolie:category:information-type", "term": "csaf" }],
-        "updated": entries.first().map(|entry| entry.hashed.advisory.updated).unwrap_or_default().to_string(),
+        "updated": entries.first().map_or_default(|entry| entry.hashed.advisory.updated).to_string(),
         "entry": entries.iter().filter_map(|entry| build_feed_entry(base, entry)).collect::<Vec<_>>(),
     }})
 }

@@ -83,7 +83,7 @@ impl BlockListObject {
     /// What other outputs need to know of an object that is not listed.
     pub(super) fn to_held_back(&self) -> HeldBackObject {
         let table = self.table.clone();
-        let accepted = self.base.as_ref().map(|base| base.has_row.clone()).unwrap_or_default();
+        let accepted = self.base.as_ref().map_or_default(|base| base.has_row.clone());
         let has_value =
             move |value: &str| table.find_row_index(value).is_some_and(|at| accepted.get(at) != Some(&true));
         HeldBackObject { is_rejected: self.listing_status == ListingStatus::Rejected, has_value: Box::new(has_value) }

@@ -267,14 +267,14 @@ impl ColumnValues {
     fn write(&self, all_text: &ByteArray, column: &mut SerializedColumnWriter<'_>) -> Result<usize> {
         let levels = Some(self.levels.as_slice());
         match self.kind {
-            ColumnKind::Text | ColumnKind::Word => {
+            Text | Word => {
                 let texts: Vec<_> = self.texts.iter().map(|range| all_text.slice(range.start, range.len())).collect();
                 column.typed::<ByteArrayType>().write_batch(&texts, levels, None)
             }
-            ColumnKind::Integer | ColumnKind::Time => {
+            Integer | Time => {
                 column.typed::<Int64Type>().write_batch(&self.numbers, levels, None)
             }
-            ColumnKind::Flag => column.typed::<BoolType>().write_batch(&self.flags, levels, None),
+            Flag => column.typed::<BoolType>().write_batch(&self.flags, levels, None),
         }
     }
 }
@@ -288,12 +288,12 @@ fn create_writer(table: Table) -> Result<Writer> {
     let mut fields = String::new();
     for (name, kind) in table.columns() {
         properties =
-            properties.set_column_dictionary_enabled(name.into(), !matches!(kind, ColumnKind::Text | ColumnKind::Flag));
+            properties.set_column_dictionary_enabled(name.into(), !matches!(kind, Text | Flag));
         fields += &match kind {
-            ColumnKind::Text | ColumnKind::Word => format!("OPTIONAL BINARY {name} (STRING);"),
-            ColumnKind::Integer => format!("OPTIONAL INT64 {name};"),
-            ColumnKind::Time => format!("OPTIONAL INT64 {name} (TIMESTAMP(MILLIS,false));"),
-            ColumnKind::Flag => format!("OPTIONAL BOOLEAN {name};"),
+            Text | Word => format!("OPTIONAL BINARY {name} (STRING);"),
+            Integer => format!("OPTIONAL INT64 {name};"),
+            Time => format!("OPTIONAL INT64 {name} (TIMESTAMP(MILLIS,false));"),
+            Flag => format!("OPTIONAL BOOLEAN {name};"),
         };
     }
 

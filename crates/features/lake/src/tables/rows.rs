@@ -399,7 +399,7 @@ fn encode_as_tags(marking: &Marking) -> String {
     ] {
         tags.extend(values.iter().map(|value| format_tag(predicate, value)));
     }
-    serde_json::Value::from(tags).to_string()
+    Value::from(tags).to_string()
 }
 
 fn format_tag(predicate: &str, value: &str) -> String {

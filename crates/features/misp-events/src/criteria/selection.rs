@@ -79,7 +79,7 @@ impl IndexSelection {
 
     /// Events that may have this tag.
     pub fn with_tag(name: &str) -> Self {
-        index_keys_for_tag(&name.trim().to_lowercase()).map(Self::any_of).unwrap_or_default()
+        index_keys_for_tag(&name.trim().to_lowercase()).map_or_default(Self::any_of)
     }
 }
 

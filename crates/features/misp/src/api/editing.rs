@@ -202,7 +202,6 @@ fn convert_merge_error(error: MergeError) -> ApiError {
     match error {
         MergeError::NotNewer => forbidden_error(error.to_string()),
         MergeError::Unreadable(error) => error.into(),
-        other => ApiError::bad_request(other.to_string()),
     }
 }
 

@@ -94,7 +94,7 @@ pub(super) fn forbidden_error(message: impl Into<String>) -> ApiError {
 
 impl From<ParseError> for ApiError {
     fn from(error: ParseError) -> Self {
-        let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
+        let cause = error.source().map_or_default(|cause| format!(": {cause}"));
         Self::bad_request(format!("The event cannot be read: {error}{cause}."))
     }
 }

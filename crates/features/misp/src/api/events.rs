@@ -260,7 +260,7 @@ fn record_pull_and_write_event(
     reader: &EventReader<'_>,
     surface: ExportSurface,
     name: EventName,
-    out: &mut dyn io::Write,
+    out: &mut dyn Write,
 ) -> Result<()> {
     let pulled = reader.for_pull().prepare_and_record_pull(name)?.ok_or_else(ApiError::event_not_found)?;
 

@@ -201,7 +201,7 @@ fn summarise_event(reader: &EventReader<'_>, handle: &ObjectHandle, event: &Serv
         from: text(event.fields().get("Orgc").and_then(|creator| creator.get("name"))),
         since: handle.stored.0,
         confirmed_by: anchoring.map_or(0, |anchoring| anchoring.confirmed_by),
-        anchoring: anchoring.map(|anchoring| anchoring.level.to_string()).unwrap_or_default(),
+        anchoring: anchoring.map_or_default(|anchoring| anchoring.level.to_string()),
         attributes: Vec::new(),
     }
 }

@@ -82,7 +82,7 @@ enum UpdateAttempt {
 impl EventPush<'_> {
     /// Returns the progress that was recorded before this push.
     fn previous_progress(&self) -> SyncProgress {
-        self.previous.map(SyncEntry::progress).unwrap_or_default()
+        self.previous.map_or_default(SyncEntry::progress)
     }
 
     /// Records a first push before it begins, so that a crash cannot leave an untracked copy on the server. Returns

@@ -320,7 +320,7 @@ async fn claim_and_publish(
     // Other hubs may still have an earlier version, which the operator needs to know.
     if outcome == SyncOutcome::Refused && waiting.is_theirs {
         let object = published.as_ref().ok().and_then(|report| report.objects.first());
-        let earlier = object.map(|object| object.earlier.as_slice()).unwrap_or_default();
+        let earlier = object.map_or_default(|object| object.earlier.as_slice());
         detail = missing::describe_earlier_versions(connector, event, earlier, &detail);
     }
     Ok((outcome, detail))
@@ -435,7 +435,7 @@ fn migrate_owner_and_precheck_pull(
 /// Tells the operator which other hub shares an event.
 fn describe_owning_hub(connector: &MispConnector, hub: &HubId) -> String {
     let snapshot = connector.hub.membership();
-    let owner = snapshot.roster.hub(hub).map(|hub| hub.country.to_string()).unwrap_or_default();
+    let owner = snapshot.roster.hub(hub).map_or_default(|hub| hub.country.to_string());
     format!("the hub of {owner} shares this event")
 }
 

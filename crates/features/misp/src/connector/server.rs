@@ -392,7 +392,7 @@ pub(super) fn parse_number(value: Option<&RawValue>) -> Option<u64> {
 
 /// A field that MISP writes as a string or as a number.
 pub(super) fn field_to_string(fields: &Fields, key: &str) -> String {
-    fields.get(key).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned)).unwrap_or_default()
+    fields.get(key).map_or_default(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned))
 }
 
 fn parse_response<'b, T: Deserialize<'b>>(what: &'static str, body: &'b [u8]) -> Result<T> {

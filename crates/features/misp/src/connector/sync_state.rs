@@ -113,22 +113,22 @@ impl SyncEntry {
     }
 
     pub(super) fn progress(&self) -> SyncProgress {
-        let was_pushed = self.outcome == SyncOutcome::Pushed;
+        let was_pushed = self.outcome == Pushed;
         self.marks.unwrap_or_else(|| SyncProgress { was_pushed, ..SyncProgress::default() })
     }
 
     /// Whether the server may have stored any version from this hub. MISP can store an event and still answer with an error.
     pub(super) fn may_have_reached_server(&self) -> bool {
-        self.progress().was_pushed || self.outcome == SyncOutcome::Declined
+        self.progress().was_pushed || self.outcome == Declined
     }
 
     /// Whether the server may still have the event from this hub.
     pub(super) fn is_retractable(&self) -> bool {
-        self.may_have_reached_server() && self.outcome.was_offered() && self.outcome != SyncOutcome::Retracted
+        self.may_have_reached_server() && self.outcome.was_offered() && self.outcome != Retracted
     }
 
     pub(super) fn into_withdrawn(self) -> Self {
-        Self { outcome: SyncOutcome::Withdrawn, detail: String::new(), ..self }
+        Self { outcome: Withdrawn, detail: String::new(), ..self }
     }
 
     /// Records a failed attempt, to be retried.
@@ -376,11 +376,7 @@ cresset_hub::states! {
     /// The result of syncing one event.
     #[derive(Default, Encode, Decode)]
     #[cbor(index_only)]
-    SyncOutcome {
-        /// Listed by the server, and not processed yet.
-        #[default]
-        #[n(0)]
-        Waiting = "waiting",
+    Waiting = "waiting",
         /// This hub published the event.
         #[n(1)]
         Published = "published",
@@ -512,7 +508,7 @@ mod tests {
         let stored = SyncState::open_connector_store(&storage, "national");
         let shard = shard_name(shard_index(&event));
         // As earlier releases stored it.
-        stored.entries.set_cbor(&shard, &vec![(event, entry(SyncOutcome::Pushed, "canary"))]).unwrap();
+        stored.entries.set_cbor(&shard, &vec![(event, entry(Pushed, "canary"))]).unwrap();
         drop(open(&storage, "national"));
         assert!(!stored.entries.get(&shard).unwrap().unwrap().windows(6).any(|bytes| bytes == b"canary"));
         assert_eq!(open(&storage, "national").get(&event).unwrap().detail, "canary");
@@ -530,15 +526,15 @@ mod tests {
         let two = ObjectUuid([2; 16]);
         let long = "ü".repeat(DETAIL_BYTES_MAX);
         state
-            .record_outcomes(vec![(one, entry(SyncOutcome::Refused, &long)), (two, entry(SyncOutcome::Waiting, ""))])
+            .record_outcomes(vec![(one, entry(Refused, &long)), (two, entry(Waiting, ""))])
             .unwrap();
         state.set_cursor(PullCursor { etag: Some("x".into()), basis: "y".into(), proposals_since: Some(5) }).unwrap();
         assert_eq!((state.take_changed_outcomes().len(), state.take_changed_outcomes().len()), (2, 0));
 
         let again = open(&storage, "national");
         assert_eq!(
-            (again.cursor(), again.list_entries_with_outcome(&[SyncOutcome::Waiting])),
-            (state.cursor(), vec![(two, entry(SyncOutcome::Waiting, ""))])
+            (again.cursor(), again.list_entries_with_outcome(&[Waiting])),
+            (state.cursor(), vec![(two, entry(Waiting, ""))])
         );
         assert_eq!(again.get(&one).unwrap().detail.len(), DETAIL_BYTES_MAX);
         assert_eq!(open(&storage, "other").count_outcomes().len(), 0);
@@ -555,9 +551,9 @@ mod tests {
             uuid[..8].copy_from_slice(&(n as u64).to_be_bytes());
             ObjectUuid(uuid)
         };
-        let events = (0..SHARD_EVENTS_MAX + 3).map(|n| (uuid(n), entry(SyncOutcome::Waiting, ""))).collect();
+        let events = (0..SHARD_EVENTS_MAX + 3).map(|n| (uuid(n), entry(Waiting, ""))).collect();
         assert_eq!(state.record_outcomes(events).unwrap(), 3);
-        assert_eq!(state.record_outcomes(vec![(uuid(0), entry(SyncOutcome::Published, ""))]).unwrap(), 0);
+        assert_eq!(state.record_outcomes(vec![(uuid(0), entry(Published, ""))]).unwrap(), 0);
     }
 
     #[test]
@@ -566,9 +562,9 @@ mod tests {
         let storage = storage(&folder);
         let mut state = open(&storage, "x");
         let [one, two] = [1, 2].map(|n| ObjectUuid([n; 16]));
-        let waiting = entry(SyncOutcome::Waiting, "");
-        let failed = waiting.clone().into_failed(SyncOutcome::Waiting, "no answer".to_owned());
+        let waiting = entry(Waiting, "");
+        let failed = waiting.clone().into_failed(Waiting, "no answer".to_owned());
         state.record_outcomes(vec![(one, failed.clone()), (two, waiting.clone())]).unwrap();
-        assert_eq!(state.list_entries_with_outcome(&[SyncOutcome::Waiting]), [(two, waiting), (one, failed)]);
+        assert_eq!(state.list_entries_with_outcome(&[Waiting]), [(two, waiting), (one, failed)]);
     }
 }

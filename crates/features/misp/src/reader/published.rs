@@ -118,7 +118,7 @@ impl<'a> EventReader<'a> {
                 true => self.register_ids_and_render(authorised),
                 false => None,
             };
-            Ok(event.map(|event| match_event(&handle, &event, matcher)).unwrap_or_default())
+            Ok(event.map_or_default(|event| match_event(&handle, &event, matcher)))
         })
     }
 

@@ -324,5 +324,5 @@ fn find_watched_positions_in_version(
     handle: &ObjectHandle,
 ) -> Result<BTreeSet<usize>, ServiceError> {
     let object = reader.open_version_unlogged(handle)?;
-    Ok(object.map(|object| sources.find_watched_positions(&object)).unwrap_or_default())
+    Ok(object.map_or_default(|object| sources.find_watched_positions(&object)))
 }

@@ -90,7 +90,7 @@ async fn poll_overdue_alerts(channel: Arc<Channel>) {
 async fn poll_cases(channel: Arc<Channel>) {
     let job = create_job(&channel, "cases");
     if !channel.config.is_subscribed_to(NotificationTopic::Cases) {
-        return run_collector(&channel, job, Next::Done, |channel| feed::delete_topic_state(channel, REPORTED)).await;
+        return run_collector(&channel, job, Next::Done, |channel| delete_topic_state(channel, REPORTED)).await;
     }
 
     let mut collected = None;

@@ -35,7 +35,7 @@ use crate::{ADDED_FIRST, ADDED_LAST, TAXII_MEDIA_TYPE};
 
 pub(crate) use self::media::ERROR_FORMAT;
 
-type Server = axum::extract::State<Arc<TaxiiServerState>>;
+type Server = State<Arc<TaxiiServerState>>;
 
 /// Maximum envelopes processed concurrently. Each is held entirely in memory.
 const UPLOADS_MAX: usize = 2;

@@ -67,7 +67,7 @@ pub(super) fn to_served_element(object: &ServedStixObject, is_converted: bool) -
     }
 
     let Versioning { created, revoked, object_marking_refs, .. } = serde_json::from_str(&object.json).ok()?;
-    let markings = object_marking_refs.as_array().map(Vec::as_slice).unwrap_or_default();
+    let markings = object_marking_refs.as_array().map_or_default(Vec::as_slice);
     let stated = TLP_DEFINITIONS.iter().filter(|(_, id)| markings.iter().any(|marking| marking == id));
     let note = EndingNote {
         tlp: object.marking.tlp,

@@ -299,7 +299,7 @@ impl StixReadSession<'_> {
             }
 
             let documents = batch_documents.get(index).or_else(|| by_id.get(&*object.id));
-            let others = documents.map(Vec::as_slice).unwrap_or_default();
+            let others = documents.map_or_default(Vec::as_slice);
             if !self.should_serve_object_from_document(
                 holder,
                 document,

@@ -285,7 +285,7 @@ impl ExportLedger {
             let start = self.state.repeat_from.as_str().max(first_older.as_str());
             let mut older = self.rows.read_range(REPEATED, start, REPEATS + 1)?;
             let next = if older.len() > REPEATS { older.pop() } else { None };
-            self.state.repeat_from = next.map(|(name, _)| name).unwrap_or_default();
+            self.state.repeat_from = next.map_or_default(|(name, _)| name);
             rows.append(&mut older);
         }
         Ok(rows)

@@ -121,7 +121,7 @@ fn write_encrypted_file(
         log: *log,
         note: stored.note.clone(),
         nodes: tree,
-        earlier: state.checkpoints.get(log).map(Vec::as_slice).unwrap_or_default(),
+        earlier: state.checkpoints.get(log).map_or_default(Vec::as_slice),
     });
     closed.write_encrypted(records, &Vec::from_iter(logs), BufWriter::new(&partial.file))
 }

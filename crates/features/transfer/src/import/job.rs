@@ -238,7 +238,7 @@ impl ImportJob {
             // is kept as evidence.
             Err(FileError::TwoHistories { log, origin, size }) => {
                 let known_head = heads.all().iter().find(|head| head.log == log);
-                let root = known_head.map(|head| head.root.to_string()).unwrap_or_default();
+                let root = known_head.map_or_default(|head| head.root.to_string());
                 let log = log.to_string();
                 let file = format!("{name}{EVIDENCE}");
                 let fork =

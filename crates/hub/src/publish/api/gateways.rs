@@ -179,7 +179,7 @@ impl Publisher {
 
     /// The stored versions of an object, of any origin, oldest first; without those that are under review or dropped.
     pub fn list_known_versions(&self, id: &ObjectUuid) -> Result<Vec<KnownVersion>, StoreError> {
-        Ok(ownership::load_accepted_versions(&self.store, id)?.into_iter().map(KnownVersion).collect())
+        Ok(load_accepted_versions(&self.store, id)?.into_iter().map(KnownVersion).collect())
     }
 
     /// Whether a version was stored without going to any other hub.

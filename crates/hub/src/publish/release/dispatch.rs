@@ -171,7 +171,7 @@ pub(in crate::publish) fn forecast_affected_objects(
     }
     check_ends_no_foreign_indicator(service, native)?;
 
-    let mut affected = super::forecast::simulate_propagation(service, native, plans)?;
+    let mut affected = forecast::simulate_propagation(service, native, plans)?;
     if !is_confirmed {
         forecast::flag_withdrawals_needing_confirmation(&mut affected);
     }

@@ -142,7 +142,7 @@ pub fn describe_saved_plan(service: &Publisher, object: &PlannedObject) -> Publi
         _ => empty_unit_label(index),
     };
     let delivery_mode = |hub: &HubPlan| infer_delivery_mode(hub, &tlps);
-    let domain = |hub: &HubId| snapshot.roster.hub(hub).map(|hub| hub.domain.clone()).unwrap_or_default();
+    let domain = |hub: &HubId| snapshot.roster.hub(hub).map_or_default(|hub| hub.domain.clone());
 
     PublishedObject {
         uuid: table.object.hyphenated(),

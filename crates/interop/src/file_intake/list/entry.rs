@@ -418,7 +418,7 @@ pub(super) struct LinkStatistics {
     defangs_urls: bool,
     /// The position of the first indicator that cannot be a link.
     first_indicator: usize,
-    hosts: std::collections::HashSet<String>,
+    hosts: HashSet<String>,
 }
 
 impl LinkStatistics {

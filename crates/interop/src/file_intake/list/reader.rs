@@ -493,7 +493,7 @@ impl ListReader<'_> {
             let comment = format!("; {}", cursor.line.trim_start_matches([';', ' ']));
             return self.read_text_line(LineCursor { line: &comment, ..cursor });
         }
-        if line::is_comment(cursor.line) {
+        if is_comment(cursor.line) {
             return self.read_text_line(cursor);
         }
 

@@ -372,7 +372,7 @@ impl ListLayout {
         runs.sort_by(|a, b| (a.outcome, &a.labels).cmp(&(b.outcome, &b.labels)));
         let row = |runs: &[&LineRun]| {
             let first = runs.first()?;
-            let labels = first.labels.as_ref().map(|labels| format!(" ({labels})")).unwrap_or_default();
+            let labels = first.labels.as_ref().map_or_default(|labels| format!(" ({labels})"));
             let mut places: Vec<String> = runs.iter().take(RUNS_SHOWN_MAX).map(|run| run.format_range()).collect();
             if runs.len() > RUNS_SHOWN_MAX {
                 places.push(format!("and {} more", runs.len() - RUNS_SHOWN_MAX));
@@ -386,7 +386,7 @@ impl ListLayout {
 impl LineRun {
     /// `4`, `4-9` or `Sheet1!4-9`.
     fn format_range(&self) -> String {
-        let sheet = self.sheet.as_ref().map(|name| format!("{name}!")).unwrap_or_default();
+        let sheet = self.sheet.as_ref().map_or_default(|name| format!("{name}!"));
         match self.first == self.last {
             true => format!("{sheet}{}", self.first),
             false => format!("{sheet}{}-{}", self.first, self.last),

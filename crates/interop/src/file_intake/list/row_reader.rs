@@ -518,7 +518,7 @@ fn infer_host_role(columns: &[Column], cells: &[String], is_abuse_report: bool) 
         return None;
     }
     // A feed with `type` and `threat type` may fill only the first.
-    if !categories.is_empty() && categories.iter().all(|name| super::cell::is_blank_or_placeholder(name)) {
+    if !categories.is_empty() && categories.iter().all(|name| is_blank_or_placeholder(name)) {
         let types = select_cells(columns, cells, |column| column.meaning == ColumnMeaning::Type);
         return Some(find_stated_role(types, Vec::new()));
     }
@@ -558,7 +558,7 @@ fn may_name_malware(category: &str, columns: &[Column], cells: &[String]) -> boo
 fn has_address(columns: &[Column], cells: &[String]) -> bool {
     columns.iter().zip(cells).any(|(column, cell)| {
         (column.meaning.is_indicator_value_column() || column.meaning == ColumnMeaning::Hosting)
-            && super::cell::starts_with_address_or_network(cell)
+            && cell::starts_with_address_or_network(cell)
     })
 }
 

@@ -97,7 +97,7 @@ fn decode_table_text(file: Vec<u8>, bytes_max: usize) -> Result<String, IntakeEr
     let with_hint = |error: IntakeError| IntakeError { hint, ..error };
     if workbook::is_workbook(&file) {
         let sheets = workbook::read(&file).map_err(with_hint)?.sheets;
-        return Ok(sheets.into_iter().find(|sheet| !sheet.is_hidden).map(|sheet| sheet.text).unwrap_or_default());
+        return Ok(sheets.into_iter().find(|sheet| !sheet.is_hidden).map_or_default(|sheet| sheet.text));
     }
 
     let text = into_text(decode(file, bytes_max).map_err(with_hint)?, hint)?;

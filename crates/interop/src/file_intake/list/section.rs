@@ -84,7 +84,7 @@ impl SectionContext {
         self.record_benign_or_attacker_heading(&words);
         if !self.is_benign {
             self.unreported_benign_heading = None;
-        } else if is_comment(line) && hint::states_benign_verdict(&words) {
+        } else if is_comment(line) && states_benign_verdict(&words) {
             self.unreported_benign_heading = Some(line.to_owned());
         }
 
@@ -115,7 +115,7 @@ impl SectionContext {
         let stays_benign = self.is_benign && is_subheading && !hint::has_hostile_word(words);
         let stays_of_attackers = self.is_of_attackers && is_subheading && named_type.is_some();
 
-        self.is_benign = stays_benign || hint::states_benign_verdict(words);
+        self.is_benign = stays_benign || states_benign_verdict(words);
         self.is_of_attackers = stays_of_attackers || hint::is_attacker_heading(words);
     }
 

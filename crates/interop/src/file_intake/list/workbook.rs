@@ -18,7 +18,7 @@ use crate::values::labelling::escape_for_display;
 use crate::values::parser::ParserJob;
 
 /// Days from 1900 to the year 9999.
-const DATE_SERIALS: std::ops::Range<f64> = 1.0..2_958_000.0;
+const DATE_SERIALS: Range<f64> = 1.0..2_958_000.0;
 
 #[derive(Encode, Decode)]
 pub(in crate::file_intake) struct Workbook {
@@ -277,7 +277,7 @@ fn validate_xlsx_and_find_hidden_rows(file: &[u8]) -> Result<HashMap<String, Hid
     let mut hidden = HashMap::new();
     let mut seen = HashSet::new();
     for (sheet, id) in sheets {
-        let target = targets.get(&id).map(|target| target.trim_start_matches('/').to_lowercase()).unwrap_or_default();
+        let target = targets.get(&id).map_or_default(|target| target.trim_start_matches('/').to_lowercase());
         let index = match names.iter().position(|name| *name == target || name.strip_prefix("xl/") == Some(&target)) {
             // Sheets that share a part would multiply the work.
             Some(index) if seen.insert(index) => index,

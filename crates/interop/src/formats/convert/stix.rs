@@ -124,7 +124,7 @@ fn convert_misp_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjec
     }
 
     let losses = converter.losses().map(|what| Loss { what: what.clone() }).collect();
-    let end = last_portion.map(|portion| converter.finish(&portion)).unwrap_or_default();
+    let end = last_portion.map_or_default(|portion| converter.finish(&portion));
     objects.extend(end.results.iter().flatten().chain(&end.shared).map(to_stix_object));
     Ok(StixObjects { objects, losses })
 }

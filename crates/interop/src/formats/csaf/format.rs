@@ -59,7 +59,7 @@ impl Format for CsafFormat {
     }
 
     fn speaks_for_document(&self, unit: &Unit) -> bool {
-        let member = |key: &str| unit.attributes.iter().find(|field| json::keys(field).eq(["document", "notes", key]));
+        let member = |key: &str| unit.attributes.iter().find(|field| keys(field).eq(["document", "notes", key]));
         applies_to_whole_advisory(|key| fields::text(member(key)?))
     }
 
@@ -368,7 +368,7 @@ fn parse_advisory(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
 
     // All parts refer to the metadata and the product tree, so a label there applies to the whole advisory.
     let distribution =
-        document.get("document").map(|head| labels::read_distribution(head, &mut warnings)).unwrap_or_default();
+        document.get("document").map_or_default(|head| labels::read_distribution(head, &mut warnings));
     let handling = add_labels_from_texts(document, &distribution, "advisory", &mut warnings);
     let marking = handling.to_marking()?;
 

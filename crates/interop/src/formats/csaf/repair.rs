@@ -15,7 +15,7 @@ const ROUNDS_MAX: usize = 80;
 /// Leaves a valid document unchanged, so that a withheld note leaves no trace. Otherwise fills mandatory metadata with
 /// placeholders, removes references to withheld parts, and falls back to the base profile if necessary.
 pub(super) fn repair_redacted_advisory(text: Vec<u8>, view: &VerifiedView) -> Vec<u8> {
-    let violations = |text: &[u8]| parse(text).map(|parsed| validate(&parsed)).unwrap_or_default();
+    let violations = |text: &[u8]| parse(text).map_or_default(|parsed| validate(&parsed));
     if violations(&text).is_empty() {
         return text;
     }

@@ -157,7 +157,7 @@ fn collect_file_text(sink: &mut TextCollector, file: &[u8], declared: Option<Cod
         archive::collect_tar_text(sink, file)
     } else if is_gzip(file) {
         archive::collect_gzip_text(sink, file)
-    } else if pdf::is_pdf(file) {
+    } else if is_pdf(file) {
         pdf::collect_document_text(sink, file)
     } else if text::collect_text(sink, file, declared).is_ok() {
         Ok(())

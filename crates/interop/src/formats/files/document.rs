@@ -351,7 +351,7 @@ fn invalidate_dependents(parts: &mut [&mut FilePart]) {
     let mut failed: Vec<usize> = invalid.map(|(position, _)| position).collect();
 
     while let Some(position) = failed.pop() {
-        let name = parts.get(position).map(|part| escape_for_display(&part.name)).unwrap_or_default();
+        let name = parts.get(position).map_or_default(|part| escape_for_display(&part.name));
         let Some(direct_dependents) = dependents.get(position) else { continue };
         for dependent in direct_dependents {
             let Some(part) = parts.get_mut(*dependent).filter(|part| part.fault.is_none()) else { continue };

@@ -376,7 +376,7 @@ fn propagate_omission_reasons(parts: &[&FilePart], mut reasons: Vec<Option<Strin
     let users = index_dependents(parts.iter().copied());
     let mut open: Vec<usize> = (0..).zip(&reasons).filter(|(_, it)| it.is_some()).map(|(at, _)| at).collect();
     while let Some(position) = open.pop() {
-        let name = parts.get(position).map(|part| escape_for_display(&part.name)).unwrap_or_default();
+        let name = parts.get(position).map_or_default(|part| escape_for_display(&part.name));
         for user in users.get(position).into_iter().flatten() {
             let Some(reason) = reasons.get_mut(*user).filter(|reason| reason.is_none()) else { continue };
             *reason = Some(format!("needs `{name}`"));

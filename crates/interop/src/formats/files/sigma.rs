@@ -375,7 +375,7 @@ fn collect_listed_references(
 
 /// Lists the rule names in a correlation's field aliases.
 fn list_aliased_rules(correlation: &YamlNode) -> impl Iterator<Item = &YamlNode> {
-    let aliases = correlation.get_non_null("aliases").map(YamlNode::members).unwrap_or_default();
+    let aliases = correlation.get_non_null("aliases").map_or_default(YamlNode::members);
     aliases.iter().flat_map(|(_, fields)| fields.members()).map(|(rule, _)| rule)
 }
 

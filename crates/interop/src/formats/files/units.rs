@@ -336,7 +336,7 @@ impl MarkedFile {
         // `inherited` gathers restrictions from comments. One at the end of the file applies to all rules without a
         // label of their own.
         let footer =
-            self.parts.last().map(|last| find_signs_in_range(text, last.body.end..last.range.end)).unwrap_or_default();
+            self.parts.last().map_or_default(|last| find_signs_in_range(text, last.body.end..last.range.end));
         let mut inherited = handling_from_signs("file", &mut self.warnings, keep_only_restrictions(footer));
 
         for part in &self.parts {

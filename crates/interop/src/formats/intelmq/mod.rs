@@ -186,7 +186,7 @@ fn label_unlabelled_events(
         }
 
         let mut fields = vec![("tlp", label.clone())];
-        let kept = Label::find_non_tlp_tags(&event.get("tlp").map(Value::join_keys_and_texts).unwrap_or_default());
+        let kept = Label::find_non_tlp_tags(&event.get("tlp").map_or_default(Value::join_keys_and_texts));
         if !kept.is_empty() {
             fields.push((TAGS, append_to_tag_list(event, &kept)));
         }

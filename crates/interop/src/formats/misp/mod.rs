@@ -195,7 +195,7 @@ fn describe_unit(unit: &Unit) -> String {
         UnitKind::Object => "object ",
         _ => "",
     };
-    let uuid = unit.uuid.map(|uuid| format!(" {}", uuid.hyphenated())).unwrap_or_default();
+    let uuid = unit.uuid.map_or_default(|uuid| format!(" {}", uuid.hyphenated()));
     format!("{kind}{}{uuid}", unit.type_name)
 }
 
@@ -221,7 +221,7 @@ fn for_each_event<'a>(
 
 fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let event = strip_event_wrapper(document);
-    let uuid = labels::uuid_at(event, "uuid").ok_or(ParseError::NoUuid("event"))?;
+    let uuid = uuid_at(event, "uuid").ok_or(ParseError::NoUuid("event"))?;
     let identity = element_labels::EventIdentity::from_event(event, served::number_of(&uuid).to_string());
 
     let mut splitter = units::EventSplitter::default();
@@ -501,7 +501,7 @@ fn is_unclear_label_tag(name: &Value<'_>) -> bool {
 }
 
 fn read_tag_handling(name: &Value<'_>) -> StatedHandling {
-    name.text().map(|name| StatedHandling::from_tag(&name)).unwrap_or_default()
+    name.text().map_or_default(|name| StatedHandling::from_tag(&name))
 }
 
 fn for_each_element<'d, 'a>(value: &'d Value<'a>, visit: &mut impl FnMut(&'d Value<'a>)) {

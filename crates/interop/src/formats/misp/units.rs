@@ -324,7 +324,7 @@ impl EventSplitter {
 
             // Open the member's unit, and add its fields below its own path. The path names it by its UUID if possible.
             let step = steps.allocate_step(member, &marking, Some(parent.marking));
-            let uuid = labels::uuid_at(member, "uuid");
+            let uuid = uuid_at(member, "uuid");
             let unit = self.open_unit(kind, derive_unit_type_name(member, key, kind), uuid, &marking);
             self.path.push(step);
             let element =

@@ -85,7 +85,7 @@ pub(crate) fn find_signs_in_list_cell(text: &str) -> RestrictionSigns {
 
 fn find_signs_in_cell(text: &str, is_in_list: bool) -> RestrictionSigns {
     let alone = colour(text).filter(|colour| labels::restricts_without_tlp_prefix(*colour, text.trim()));
-    let mut all = alone.map(RestrictionSigns::from_stated_tlp).unwrap_or_default();
+    let mut all = alone.map_or_default(RestrictionSigns::from_stated_tlp);
     report_restriction_hints(
         &normalise_accents_and_lookalikes(text),
         ScanOptions { is_cell: true, is_in_list },
@@ -97,8 +97,7 @@ fn find_signs_in_cell(text: &str, is_in_list: bool) -> RestrictionSigns {
 /// The restriction hints in a field, by its name and its value.
 pub fn in_field(name: &str, value: &str) -> RestrictionSigns {
     let by_name = field_kind(name)
-        .map(|kind| find_signs_in_value(kind, &normalise_accents_and_lookalikes(value)))
-        .unwrap_or_default();
+        .map_or_default(|kind| find_signs_in_value(kind, &normalise_accents_and_lookalikes(value)));
     by_name.and(find_signs_in_flag(name, value)).and(in_text(value))
 }
 

@@ -291,7 +291,7 @@ fn get_ignoring_case<'m, T>(map: &'m HashMap<Vec<u8>, T>, word: &[u8]) -> Option
 }
 
 /// The longest term that begins with this word of a folded text, and where it ends.
-pub(super) fn find_term_at(text: &str, word: &std::ops::Range<usize>) -> Option<(HintKeyword, usize)> {
+pub(super) fn find_term_at(text: &str, word: &Range<usize>) -> Option<(HintKeyword, usize)> {
     let dictionary = &*DICTIONARY;
     let first = text.as_bytes().get(word.clone())?;
     if dictionary.shapes.get(hash_word_shape(first)) != Some(&true) {
@@ -324,7 +324,7 @@ pub(super) fn belongs_to_any_word_class(word: &str, cues: &[ContextWord]) -> boo
 }
 
 /// The colour that begins at a word, and where it ends.
-pub(super) fn find_colour_at(text: &str, word: &std::ops::Range<usize>) -> Option<(Tlp, usize)> {
+pub(super) fn find_colour_at(text: &str, word: &Range<usize>) -> Option<(Tlp, usize)> {
     let (HintKeyword::Colour(colour), end) = find_term_at(text, word)? else { return None };
     let near = slice(text, 0..text.floor_char_boundary(end + GAP_BYTES_MAX + "strictly".len()));
     match next_word(near, end).filter(|next| slice(text, next.clone()).eq_ignore_ascii_case("strict")) {

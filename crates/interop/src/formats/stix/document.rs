@@ -119,7 +119,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
 
     /// See [`DocumentHeader::labelled`].
     pub(super) fn publisher_labelled_ids(&self) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
-        self.header.map(|header| read_string_list(header, LABELLED)).unwrap_or_default().into_iter()
+        self.header.map_or_default(|header| read_string_list(header, LABELLED)).into_iter()
     }
 
     /// See [`DocumentHeader::answers`].

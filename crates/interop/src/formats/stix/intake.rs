@@ -390,7 +390,7 @@ impl ValidationResults {
         lines: &mut LineCounter<'_>,
     ) -> Result<(), InvalidObjectAt> {
         // Describe the fault for the user, counting objects from 1.
-        let id = object.text_at("id").map(|id| format!(" ({})", escape_for_display(&id))).unwrap_or_default();
+        let id = object.text_at("id").map_or_default(|id| format!(" ({})", escape_for_display(&id)));
         let cause = format!("invalid STIX object {}{id}: {error}", position + 1);
         let (offset, line) = lines.advance_to_value(object);
 
@@ -458,7 +458,7 @@ fn could_restrict_others(facts: &ObjectAnalysis<'_>, object: &Value<'_>, widest:
 
 /// The restriction hints in all strings of a value. The regular scan does not see skipped objects.
 fn find_restriction_signs(key: &str, value: &Value<'_>) -> RestrictionSigns {
-    let own = value.text().map(|text| signs::in_field(key, &text)).unwrap_or_default();
+    let own = value.text().map_or_default(|text| signs::in_field(key, &text));
     let members = value.members().map(|member| find_restriction_signs(key, &member));
     value
         .fields()

@@ -363,7 +363,7 @@ mod tests {
 
     #[test]
     fn selectors_are_read_and_followed() {
-        let object = crate::values::json::parse(br#"{"a":[{"b-c":1},[2]],"d":{}}"#).unwrap();
+        let object = json::parse(br#"{"a":[{"b-c":1},[2]],"d":{}}"#).unwrap();
         for there in ["a", "a.[0]", "a.[0].b-c", "a.[1].[0]", "d"] {
             let selector = parse_selector(there).unwrap();
             assert!(has_target_in(&object, &selector), "{there}");

@@ -623,7 +623,7 @@ mod tests {
             &[
                 r#"cresset:purpose="Coordinated-Disclosure""#,
                 r#"cresset:lawful-basis="gdpr-6-1-e""#,
-                r#"Cresset: License = internal-use"#,
+                r"Cresset: License = internal-use",
                 r#"cresset:not-before="2027-01-15""#,
                 r#"cresset:destroy-by="2027-01-15T02:00:00+01:00""#,
                 r#"cresset:releasable-to="AT, lu""#,
@@ -724,7 +724,7 @@ mod tests {
             Tlp::Red,
             &[MarkingPart::Pap, MarkingPart::Group],
         );
-        let countries = [cresset_protocol::ids::Country::parse("AT").unwrap()].into();
+        let countries = [Country::parse("AT").unwrap()].into();
         check(
             HandlingRules { not_releasable_to: countries, ..green() },
             &[],

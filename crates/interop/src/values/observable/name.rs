@@ -142,8 +142,8 @@ impl DomainName {
         if text.len() > 4 * NAME_BYTES_MAX || !text.contains('*') {
             return None;
         }
-        let visible = refang::strip_invisible_and_trim(text);
-        Self::read(refang::refang(refang::strip_quotes(&visible)).strip_prefix("*.")?)
+        let visible = strip_invisible_and_trim(text);
+        Self::read(refang(refang::strip_quotes(&visible)).strip_prefix("*.")?)
     }
 
     /// Accepts only the canonical spelling.

@@ -46,7 +46,7 @@ pub(super) fn refang(text: &str) -> String {
         false => text.to_owned(),
     };
     let Some((scheme, rest)) = plain.split_once("://") else { return plain };
-    self::refang_scheme(scheme).map(|scheme| format!("{scheme}://{rest}")).unwrap_or(plain)
+    refang_scheme(scheme).map(|scheme| format!("{scheme}://{rest}")).unwrap_or(plain)
 }
 
 /// Removes the spaces inside values such as `user [at] evil [.] example`, so that a text can be split into words.

@@ -5,8 +5,7 @@ use cresset_interop::intake::IntakeError;
 use cresset_interop::{FileImportOptions, Formats, ListOptions, hold_list};
 
 fn import(text: &str) -> Result<Vec<u8>, IntakeError> {
-    let mut options = ListOptions::default();
-    options.feed = Some(FeedOptions::parse("c2", Some("green"))?);
+    let options = ListOptions { feed: Some(FeedOptions::parse("c2", Some("green"))?), ..ListOptions::default() };
     let formats = Formats::default();
     let (imported, _) = formats.import_with_options(text.into(), FileImportOptions::default(), &options, 1 << 20)?;
     Ok(imported.document)
@@ -78,8 +77,7 @@ fn error_pages_are_no_editions() {
 
 #[test]
 fn a_list_without_entries_is_an_empty_edition_and_an_error_message_is_none() {
-    let mut options = ListOptions::default();
-    options.feed = Some(FeedOptions::parse("c2", None).unwrap().with_earlier_columns(Vec::new()));
+    let options = ListOptions { feed: Some(FeedOptions::parse("c2", None).unwrap().with_earlier_columns(Vec::new())), ..ListOptions::default() };
     let formats = Formats::default();
     for (text, values) in [
         ("ip,count\n", Some(0)),

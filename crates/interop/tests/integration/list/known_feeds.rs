@@ -9,8 +9,7 @@ use super::{RenderedList, check, import, import_with};
 const PHISHTANK: &str = "phish_id,url,phish_detail_url,submission_time,verified,verification_time,online,target";
 
 pub(super) fn import_edition(text: &str) -> Result<RenderedList, IntakeError> {
-    let mut options = ListOptions::default();
-    options.feed = Some(FeedOptions::parse("any", None)?);
+    let options = ListOptions { feed: Some(FeedOptions::parse("any", None)?), ..ListOptions::default() };
     import_with(text.as_bytes(), &options)
 }
 

@@ -157,8 +157,7 @@ fn a_restricting_sheet_name_is_a_new_question_for_a_feeds_reviewer() {
     let header = |name: &str| {
         let row = r#"<sheetData><row><c t="inlineStr"><is><t>a.example</t></is></c></row></sheetData>"#;
         let file = xlsx(&[(&format!(r#"name="{name}""#), row.to_owned())], &[]);
-        let mut options = ListOptions::default();
-        options.feed = Some(FeedOptions::parse("any", None).unwrap());
+        let options = ListOptions { feed: Some(FeedOptions::parse("any", None).unwrap()), ..ListOptions::default() };
         let formats = Formats::default();
         let (imported, _) = formats.import_with_options(file, FileImportOptions::default(), &options, 1 << 20).unwrap();
         let edition =

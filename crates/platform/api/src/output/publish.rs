@@ -156,7 +156,7 @@ impl PublishText {
     fn format_heading(&self, object: &PublishedObject) -> String {
         let outcome = describe_outcome(object);
         let title = self.titles.get(&object.uuid).filter(|title| !title.is_empty());
-        let title = title.map(|title| format!(": {}", escape_untrusted(title))).unwrap_or_default();
+        let title = title.map_or_default(|title| format!(": {}", escape_untrusted(title)));
         let units = if self.verbose { format!("  {}", pluralise_count(object.units, "unit")) } else { String::new() };
         format!("{outcome}{title}\n  {}  version {}{units}\n", escape_untrusted(&object.uuid), object.version)
     }

@@ -44,7 +44,7 @@ impl Table {
             let mut line = self.pad_leading_cells(row, &widths);
 
             // The last cell wraps, and its further lines are indented to its column.
-            let last_cell = row.get(widths.len()).map(String::as_str).unwrap_or_default();
+            let last_cell = row.get(widths.len()).map_or_default(String::as_str);
             for piece in wrap(last_cell, last_column_width) {
                 line.push_str(&piece);
                 out.push_str(line.trim_end());

@@ -488,7 +488,7 @@ fn apply_asset_change(
     change: AssetChange,
     given: BTreeSet<Asset>,
 ) -> Result<Assets, AccountError> {
-    let existing = old.map(Assets::entries).unwrap_or_default().iter().cloned();
+    let existing = old.map_or_default(Assets::entries).iter().cloned();
 
     match change {
         // Clearing takes no list, and every other change needs one.

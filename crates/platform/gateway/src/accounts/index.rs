@@ -303,7 +303,7 @@ impl AccountTransaction {
                 "an organisation can have {ASSETS_MAX} assets at most: merge adjacent networks, and leave out subdomains"
             )));
         }
-        let old = self.index.assets_of(&organisation).map(|old| old.entries()).unwrap_or_default();
+        let old = self.index.assets_of(&organisation).map_or_default(|old| old.entries());
         if old != assets.entries() {
             self.changed.organisations.insert(organisation);
             self.index.set_assets(organisation, assets);

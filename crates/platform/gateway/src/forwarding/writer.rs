@@ -122,7 +122,7 @@ impl WriterHttpConnection {
 
         // Without either header, the body of a GET would be dropped, and with it the filters of a search.
         if !request.body().is_end_stream() && !headers.contains_key(header::CONTENT_LENGTH) {
-            headers.insert(header::TRANSFER_ENCODING, header::HeaderValue::from_static("chunked"));
+            headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
 
         // Require a leading slash, because any other request target could change the host.

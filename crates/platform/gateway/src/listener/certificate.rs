@@ -158,7 +158,7 @@ impl ServerCertificate {
 
     /// The certificate that a client gets now, in DER.
     pub fn leaf(&self) -> Vec<u8> {
-        self.current.read().cert.first().map(|leaf| leaf.to_vec()).unwrap_or_default()
+        self.current.read().cert.first().map_or_default(|leaf| leaf.to_vec())
     }
 
     /// Follows the files. While they are unreadable or do not fit together, the certificate in use stays.
@@ -259,8 +259,8 @@ mod tests {
 
     /// Writes a new certificate and its key, and returns the certificate in DER.
     fn issue(certificate: &Path, key: &Path) -> Vec<u8> {
-        let pair = rcgen::KeyPair::generate().unwrap();
-        let made = rcgen::CertificateParams::new(["at.example".to_owned()]).unwrap().self_signed(&pair).unwrap();
+        let pair = KeyPair::generate().unwrap();
+        let made = CertificateParams::new(["at.example".to_owned()]).unwrap().self_signed(&pair).unwrap();
         fs::write(key, pair.serialize_pem()).unwrap();
         fs::write(certificate, made.pem()).unwrap();
         made.der().to_vec()

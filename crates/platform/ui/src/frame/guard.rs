@@ -154,7 +154,7 @@ fn render_error(error: &PageError, typed: Option<&TypedText>, viewer: &Viewer) -
         status if status.is_client_error() => "Invalid request",
         _ => "Something went wrong",
     };
-    let typed = typed.map(|typed| typed.0.as_slice()).unwrap_or_default();
+    let typed = typed.map_or_default(|typed| typed.0.as_slice());
     let page = ErrorPage { page: viewer.build_page_layout(None, title.to_owned()), error, typed };
     render_with_status(error.status, &page).into_response()
 }

@@ -88,7 +88,7 @@ impl Page {
 
     /// A new token for one use, by which a form's repeats are recognised.
     pub fn create_form_id(&self) -> String {
-        cresset_crypto::random_bytes::<12>().map(|random| HEXLOWER.encode(&random)).unwrap_or_default()
+        cresset_crypto::random_bytes::<12>().map_or_default(|random| HEXLOWER.encode(&random))
     }
 
     /// Whether the viewer is an auditor.

@@ -517,7 +517,7 @@ impl<R: Read> CborItemReader<R> {
     /// Reads the head of an array or map with `read`. Its length must be definite and in the shortest form.
     fn read_length(
         &mut self,
-        read: impl Fn(&mut Decoder<'_>) -> Result<Option<u64>, minicbor::decode::Error>,
+        read: impl Fn(&mut Decoder<'_>) -> Result<Option<u64>, decode::Error>,
     ) -> Result<u64, ReadError> {
         let mut length = None;
         let end = |bytes: &[u8]| {

@@ -130,8 +130,8 @@ impl SyncEngine {
             newer: Arc::new(fork.newer),
             fetches: 0,
             fetch_backoff: ForkBackoff::default(),
-            search_backoff: previous.map(|frozen| frozen.search_backoff).unwrap_or_default(),
-            logging_backoff: previous.map(|frozen| frozen.logging_backoff).unwrap_or_default(),
+            search_backoff: previous.map_or_default(|frozen| frozen.search_backoff),
+            logging_backoff: previous.map_or_default(|frozen| frozen.logging_backoff),
             // The evidence waits here to be published in our own log, unless that is the very log that forked.
             unlogged_evidence: if is_own_log { None } else { Some(Box::new(share)) },
         };

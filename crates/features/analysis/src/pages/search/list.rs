@@ -85,7 +85,7 @@ pub(super) async fn run_query<T: Send + 'static>(
 }
 
 pub(super) fn add_field_error(form: &mut FormFields, field: &str, fault: &QueryError) {
-    let position = fault.position.map(|position| format!("at character {position}: ")).unwrap_or_default();
+    let position = fault.position.map_or_default(|position| format!("at character {position}: "));
     form.add_error(field, format!("{position}{}", fault.reason));
 }
 

@@ -491,7 +491,7 @@ impl DecayOptions {
 
 /// Refuses a search that names a model other than the only one.
 fn check_model_ids(params: &Fields) -> Result<(), CriteriaError> {
-    let models = get_non_empty_parameter(params, "decayingModel").map(as_value_list).unwrap_or_default();
+    let models = get_non_empty_parameter(params, "decayingModel").map_or_default(as_value_list);
     if models.iter().all(|model| parse_number(model).is_some_and(|id| id == 0.0 || id == MODEL_ID as f64)) {
         return Ok(());
     }

@@ -367,7 +367,7 @@ impl RestSearch<'_, '_> {
     fn find_keys_of_endings(&self, first: &ResultKey) -> Result<Vec<ResultKey>> {
         let Some(placeholder) = self.build_matching_placeholder(&first.event) else { return Ok(Vec::new()) };
         let sort_key = |element: &Fields| {
-            self.criteria.order.as_ref().map(|order| order.key(placeholder.fields(), element)).unwrap_or_default()
+            self.criteria.order.as_ref().map_or_default(|order| order.key(placeholder.fields(), element))
         };
 
         if self.options.returns_events() {

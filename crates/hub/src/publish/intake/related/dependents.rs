@@ -141,7 +141,7 @@ fn find_documents_that_may_inherit(
             return VisitControl::Next;
         }
 
-        let nodes = sources.get(&link).map(Vec::as_slice).unwrap_or_default();
+        let nodes = sources.get(&link).map_or_default(Vec::as_slice);
 
         let count = references.entry(link).or_default();
         if may_affect_linked_document(owner, holder.owner, link, nodes) {
@@ -170,7 +170,7 @@ fn is_non_restricting_reference(link: Link, nodes: &[&Node]) -> bool {
 }
 
 fn may_change_through_link(sources: &SourcesByLink<'_>, link: Link, candidate: &Graph) -> bool {
-    let nodes = sources.get(&link).map(Vec::as_slice).unwrap_or_default();
+    let nodes = sources.get(&link).map_or_default(Vec::as_slice);
     let has_too_many_pairs = nodes.len() > PAIRED_MAX && candidate.linked(link).nth(PAIRED_MAX).is_some();
     has_too_many_pairs || candidate.linked(link).any(|other| nodes.iter().any(|node| node.may_change(other)))
 }

@@ -87,7 +87,7 @@ fn mark_type_and_valueless_columns(columns: &mut [Column], sample: &[Vec<String>
         let is_generic = column.meaning == ColumnMeaning::Values(TypeHint::Any);
         let is_undecided = is_generic || column.decided_by == "unknown";
         // A protocol such as `TLS` or `DNS` reads like the name of a type.
-        let lists_protocols = has_any_word(&hint::split_words(&column.header), "proto protocol service transport");
+        let lists_protocols = has_any_word(&split_words(&column.header), "proto protocol service transport");
         let lists_types = is_undecided && !lists_protocols && most_cells_match(sample, index, &is_type_name);
 
         if lists_types && non_blank_cells(sample, index).any(|cell| names_specific_type(cell)) {

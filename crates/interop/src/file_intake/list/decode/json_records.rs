@@ -291,7 +291,7 @@ impl RecordCollector {
         let describe = |texts: &[&String]| {
             Some(format!(
                 "`{}` ({})",
-                escape_for_display(&cell::sanitise_and_shorten_name(texts.first()?)),
+                escape_for_display(&sanitise_and_shorten_name(texts.first()?)),
                 texts.len()
             ))
         };
@@ -578,7 +578,7 @@ impl EventTable {
 }
 
 fn format_cell(event: &Value<'_>, column: &str) -> String {
-    let member = |key| event.get(key).map(value_to_text).unwrap_or_default();
+    let member = |key| event.get(key).map_or_default(value_to_text);
     match (column, event.get("address")) {
         ("tlp", _) if member("tlp").is_empty() && member("restriction").trim().eq_ignore_ascii_case("public") => {
             "clear".to_owned()

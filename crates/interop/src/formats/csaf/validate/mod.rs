@@ -28,7 +28,7 @@ pub fn validate(document: &Value<'_>) -> Vec<Violation> {
         if root.text_at_equals("document/csaf_version", "2.1") { CsafVersion::V2_1 } else { CsafVersion::V2_0 };
     let mut report = ValidationReport { version, violations: Vec::new() };
     shape::ROOT.check(SCHEMA, &root, &mut report);
-    let tree = products::ProductGroups::validate_tree_and_collect_groups(&root, &mut report);
+    let tree = ProductGroups::validate_tree_and_collect_groups(&root, &mut report);
     run_mandatory_document_tests(&root, &mut report);
     let released = validate_and_get_release_time(&root, &mut report);
     vulnerabilities::run_mandatory_vulnerability_tests(&root, &tree, released, &mut report);
@@ -233,7 +233,7 @@ fn check_and_sort_revisions<'a>(
         let is_alike = node.text().contains('.') == document_version.text().contains('.');
         report.add_violation_unless(is_alike, "6.1.30", &node, "integer and semantic versions are mixed");
 
-        let date = shape::parse_timestamp(&revision.text_at("date"))?;
+        let date = parse_timestamp(&revision.text_at("date"))?;
         history.push(Revision { date, number, node });
     }
 

@@ -422,7 +422,7 @@ const VULNERABILITY: SchemaShape = Object(1, &[
 
 #[rustfmt::skip]
 pub(super) const ROOT: SchemaShape = Object(0, &[
-    required("$schema", OneOf(crate::formats::csaf::CsafVersion::V2_1.schema_url())).only_in_2_1(), required("document", DOCUMENT),
+    required("$schema", OneOf(CsafVersion::V2_1.schema_url())).only_in_2_1(), required("document", DOCUMENT),
     optional("product_tree", PRODUCT_TREE), optional("vulnerabilities", List(&VULNERABILITY)), EXTENSIONS,
 ]);
 

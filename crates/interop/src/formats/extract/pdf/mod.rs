@@ -33,14 +33,14 @@ pub(super) fn collect_document_text(sink: &mut TextCollector, file: &[u8]) -> Re
         collect_strings(sink, &objects, b"", object)?;
         let Object::Stream(stream) = object else { continue };
         if stream.dict.has_type(b"Metadata") {
-            let bytes = objects::decode_stream(sink, stream)?;
+            let bytes = decode_stream(sink, stream)?;
             let place = TextLocation::Property(String::new());
             let outcome = decode_text(&bytes).and_then(|text| {
                 xml::collect_part_text(sink, &text, place, CellHandling::Read, &mut SharedStrings::default())
             });
             outcome.unwrap_or_else(|reason| sink.record_first_extraction_error(reason));
         } else if stream.dict.has_type(b"EmbeddedFile") {
-            let bytes = objects::decode_stream(sink, stream)?;
+            let bytes = decode_stream(sink, stream)?;
             sink.read_embedded_file(&bytes);
         }
     }

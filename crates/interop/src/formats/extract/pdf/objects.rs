@@ -272,9 +272,9 @@ impl<'b> Lexer<'b> {
         decode_hex(digits)
     }
 
-    fn read_dictionary(&mut self, depth: usize) -> Result<lopdf::Dictionary> {
+    fn read_dictionary(&mut self, depth: usize) -> Result<Dictionary> {
         let mut items = self.read_items(b">>", depth)?.into_iter();
-        let mut members = lopdf::Dictionary::new();
+        let mut members = Dictionary::new();
         while let Some(key) = items.next() {
             if let (Object::Name(key), Some(value)) = (key, items.next()) {
                 members.set(key, value);

@@ -268,11 +268,11 @@ fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bo
 /// Checks the total size of the conditions, and their number of patterns such as `1 of selection_*`.
 fn check_condition_limits(conditions: &YamlNode) -> Result<(), RuleError> {
     let texts = || conditions.list_items_or_self().iter().filter_map(YamlNode::text);
-    let cause = format!("`condition` must have 1 to {} bytes", BYTES_MAX);
+    let cause = format!("`condition` must have 1 to {BYTES_MAX} bytes");
     ensure((1..=BYTES_MAX).contains(&texts().map(str::len).sum()), conditions, &cause)?;
 
     let patterns = texts().flat_map(split_words).filter(|word| *word == "of").count();
-    let cause = format!("`condition` has more than {} patterns", PATTERNS_MAX);
+    let cause = format!("`condition` has more than {PATTERNS_MAX} patterns");
     ensure(patterns <= PATTERNS_MAX, conditions, &cause)
 }
 

@@ -55,7 +55,7 @@ pub fn normalise(mut text: Vec<u8>, secret: Option<&[u8; 32]>) -> Result<Normali
     for_each_event(&text, &mut |document| {
         splice.replace_text_before_token(document.raw, if count == 0 { "" } else { "," });
         let event = strip_event_wrapper(document);
-        lacks_timestamp |= fields::is_blank(event.get("timestamp"));
+        lacks_timestamp |= is_blank(event.get("timestamp"));
         derived_uuids.extend(Normaliser::new(&mut splice, NormaliseScope::Whole, secret).normalise_event(event));
         splice.advance_past_token(document.raw);
         count += 1;

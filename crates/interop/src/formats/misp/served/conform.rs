@@ -76,9 +76,9 @@ fn remove_reserved_fields(element: &mut Fields, kind: RecordSchema) {
 /// Repairs one field, list or nested record. Returns whether the element stays usable.
 fn repair_member_by_rule(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64) -> bool {
     match rule {
-        FieldRule::List(RecordSchema::Tag) => normalise_tag_list(element),
-        FieldRule::List(member_kind) => repair_list(element, key, member_kind, timestamp),
-        FieldRule::One(inner_kind) => match element.get_mut(key) {
+        List(RecordSchema::Tag) => normalise_tag_list(element),
+        List(member_kind) => repair_list(element, key, member_kind, timestamp),
+        One(inner_kind) => match element.get_mut(key) {
             None => {}
             Some(Value::Object(inner)) => return repair_element(inner, inner_kind, timestamp),
             Some(_) => replace_field_recording_original(element, key, None),
@@ -160,7 +160,7 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
     let text = value.as_str();
     match rule {
         // These fields may be null.
-        FieldRule::OptionalText | FieldRule::Base64 | FieldRule::Integer | FieldRule::Seen | FieldRule::LocalTime
+        FieldRule::OptionalText | FieldRule::Base64 | Integer | FieldRule::Seen | FieldRule::LocalTime
             if value.is_null() =>
         {
             Valid
@@ -168,9 +168,9 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
         FieldRule::NotNull => FieldRepair::accept_if_valid_or(!value.is_null(), Replaced(None)),
 
         // Texts. The last argument of each call is the repair to use if the value does not fit.
-        FieldRule::Text(default) => FieldRepair::convert_to_text_or(value, FieldRepair::replace_with(default)),
+        Text(default) => FieldRepair::convert_to_text_or(value, FieldRepair::replace_with(default)),
         FieldRule::OptionalText => FieldRepair::convert_to_text_or(value, Replaced(Some(Value::Null))),
-        FieldRule::Required => FieldRepair::convert_to_text_or(value, Unusable),
+        Required => FieldRepair::convert_to_text_or(value, Unusable),
         FieldRule::Name => FieldRepair::accept_if_valid_or(
             text.is_some_and(is_valid_template_name),
             FieldRepair::replace_with("unknown"),
@@ -182,8 +182,8 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
         FieldRule::RequiredModel => FieldRepair::accept_if_valid_or(text.is_some_and(accepts_analyst_data), Unusable),
 
         // Flags and numbers.
-        FieldRule::Flag => FieldRepair::accept_if_valid_or(value.is_boolean(), Converted(is_true(Some(value)).into())),
-        FieldRule::Integer => FieldRepair::accept_if_valid_or(parse_integer(value).is_some(), Replaced(None)),
+        Flag => FieldRepair::accept_if_valid_or(value.is_boolean(), Converted(is_true(Some(value)).into())),
+        Integer => FieldRepair::accept_if_valid_or(parse_integer(value).is_some(), Replaced(None)),
         FieldRule::Score => {
             FieldRepair::accept_if_valid_or(parse_integer(value).is_some_and(|score| score <= 100), Unusable)
         }
@@ -194,12 +194,12 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
             _ => FieldRepair::replace_with(default),
         },
 
-        FieldRule::Timestamp | FieldRule::Date | FieldRule::Seen | FieldRule::LocalTime => {
+        Timestamp | FieldRule::Date | FieldRule::Seen | FieldRule::LocalTime => {
             choose_time_repair(value, rule, timestamp)
         }
 
         // Nested records are repaired field by field.
-        FieldRule::List(_) | FieldRule::One(_) => Valid,
+        List(_) | One(_) => Valid,
     }
 }
 
@@ -209,7 +209,7 @@ fn choose_time_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRe
 
     let text = value.as_str();
     match rule {
-        FieldRule::Timestamp => match timestamps::parse_event_time(value) {
+        Timestamp => match timestamps::parse_event_time(value) {
             Some(seconds) => FieldRepair::convert_unless_canonical(value, seconds.to_string()),
             None => FieldRepair::replace_with(&timestamp.to_string()),
         },

@@ -308,7 +308,7 @@ pub fn organisation_to_fields(organisation: &Organisation) -> Fields {
 /// Gives an organisation named in the event a valid UUID and a numeric ID.
 fn assign_organisation_ids(mut organisation: Fields) -> Fields {
     let uuid = uuid_of(&organisation)
-        .unwrap_or_else(|| fields::derive_v8_uuid(&[b"organisation", text_field(&organisation, "name").as_bytes()]));
+        .unwrap_or_else(|| derive_v8_uuid(&[b"organisation", text_field(&organisation, "name").as_bytes()]));
     // Stored events may name a hub by its id.
     let uuid = portable_uuid(&uuid);
     organisation.insert("uuid".into(), uuid.hyphenated().into());

@@ -123,7 +123,7 @@ impl<'e> StixObjectWriter<'e> {
         };
 
         let creator = event.fields().get("Orgc").and_then(Value::as_object);
-        let name = creator.map(|creator| field_as_text(creator, "name")).unwrap_or_default();
+        let name = creator.map_or_default(|creator| field_as_text(creator, "name"));
         let mut identity = build_identity(&creator.and_then(uuid_of).unwrap_or(*event.uuid()), &name);
         // The creator's name is as confidential as the event.
         identity.insert("object_marking_refs".into(), writer.add_marking_definitions(event.container_marking()).into());

@@ -240,8 +240,8 @@ fn markings_by_field(units: &Units) -> HashMap<(u64, u64), Marking> {
     for unit in units.iter() {
         let Some(node) = graph.find_node_for_unit(&unit) else { continue };
         let fields: Vec<u64> = match node::is_extracted_value_unit(&unit) {
-            true => unit.attributes.iter().take(1).map(node::hash_field).collect(),
-            false => node::original_fields(&unit).map(node::hash_field).collect(),
+            true => unit.attributes.iter().take(1).map(hash_field).collect(),
+            false => node::original_fields(&unit).map(hash_field).collect(),
         };
         for field in fields {
             let known = markings.entry((node.digest, field)).or_insert_with(|| unit.marking.clone());

@@ -147,7 +147,7 @@ pub(super) fn fail_on_row_errors(mut faults: Vec<RowError>) -> Result<(), Accoun
     faults.sort_by_key(|fault| fault.line);
     let mut lines = vec!["nothing was imported".to_owned()];
     for RowError { line, column, reason } in faults.iter().take(FAULTS_LISTED_MAX) {
-        let column = column.map(|number| format!(", column {number}")).unwrap_or_default();
+        let column = column.map_or_default(|number| format!(", column {number}"));
         lines.push(format!("line {line}{column}: {reason}"));
     }
     let more = faults.len().saturating_sub(FAULTS_LISTED_MAX);
