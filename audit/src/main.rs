@@ -1,6 +1,5 @@
 //! `cresset-audit`: replays provenance bundles offline.
 
-
 mod cli;
 mod locate;
 

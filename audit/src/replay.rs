@@ -52,11 +52,14 @@ pub struct ReplayOutput {
 /// Replays bundles. Every error becomes a finding in the report; an unreadable bundle is INCOMPLETE.
 pub fn replay(request: &ReplayRequest<'_>) -> Report {
     let options = ReplayOptions::default();
-    examine(request, &options).map_or_else(|unreadable| {
-        let mut accumulator = ReplayAccumulator::default();
-        accumulator.findings.of_bundle(Verdict::Incomplete, format_error(unreadable));
-        Report::default().conclude(request, &options, accumulator)
-    }, |examined| examined.report)
+    examine(request, &options).map_or_else(
+        |unreadable| {
+            let mut accumulator = ReplayAccumulator::default();
+            accumulator.findings.of_bundle(Verdict::Incomplete, format_error(unreadable));
+            Report::default().conclude(request, &options, accumulator)
+        },
+        |examined| examined.report,
+    )
 }
 
 /// Replays bundles with options, and returns the report with the data retained for queries.

@@ -17,7 +17,6 @@
 //! assert!(!revocations.refuses(&serial, RosterVersion(8)));
 //! ```
 
-
 pub mod cli;
 
 pub use cresset_network as network;

@@ -17,7 +17,7 @@ use cresset_control::status::StatusService;
 use cresset_control::status::metrics::HubMetricsSnapshot;
 use cresset_gateway::TargetStatus;
 use cresset_gateway::forwarding::ReadOnlyDatabaseView;
-use cresset_hub::sync::evidence::MirroredLogStatus;
+use cresset_hub::sync::replicate::MirroredLogStatus;
 use cresset_protocol::diagnostic::Problem;
 use cresset_transfer::TransferStatus;
 use cresset_transfer::import::ImportProblemKind;
@@ -557,7 +557,7 @@ mod tests {
                 name: "duty".into(),
                 backlog: 4,
                 last_success: Some(1_790_000_002),
-                error: Some(cresset_protocol::diagnostic::Problem::new("connection refused")),
+                error: Some(Problem::new("connection refused")),
                 ..TargetStatus::default()
             }],
             transfers: Default::default(),
@@ -629,7 +629,7 @@ mod tests {
             &mut registry,
             &TransferStatus { incoming: vec![import], ..TransferStatus::default() },
         );
-        prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
+        encode(&mut text, &registry).unwrap();
         for line in [
             r#"transfer_objects_total{name="north",direction="in"} 5"#,
             r#"transfer_missing_files{name="north",direction="in"} 3"#,

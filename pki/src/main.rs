@@ -5,7 +5,6 @@
 //!
 //! Each family of commands keeps its arguments in its own module.
 
-
 mod associate;
 mod authority;
 mod ceremony;

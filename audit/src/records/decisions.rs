@@ -165,8 +165,7 @@ impl RecordChecker<'_, '_> {
         message: Option<MatchSummary>,
     ) {
         let key = (self.log, share.uuid, share.version);
-        let imported =
-            self.verify_and_record_import(current, share).map_or_default(|origin| format!("; {origin}"));
+        let imported = self.verify_and_record_import(current, share).map_or_default(|origin| format!("; {origin}"));
 
         // Omit private-matching messages: they go to every hub daily, and would crowd shared objects out of the report.
         if message.is_some() && self.accumulator.journeys.remove_release_only_journey(&key) {

@@ -1,17 +1,17 @@
-//! Replays a log's records: checks entries against leaves, public records against the roster, and private commitment openings.
+//! Replays a log's records: checks entries against leaves, public records against the roster, private commitment openings, and
+//! that no release decision rests on an old roster after a newer one was logged.
 
 pub(crate) mod decisions;
 mod openings;
 mod private;
 mod public;
-mod roster_order;
 mod slots;
 mod transfers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cresset_protocol::ids::{Commitment, LeafIndex, LogId, NodeHash, RosterDigest, UnixSeconds};
+use cresset_protocol::ids::{Commitment, LeafIndex, LogId, NodeHash, RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::log::bundle::{BundledLog, SidecarItem};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::heads::HeadsTable;
@@ -20,6 +20,7 @@ use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::manifest::PreviousGeneration;
 use cresset_protocol::log::public::DestructionStatus;
 use cresset_protocol::log::record::Opening;
+use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde::Serialize;
 
@@ -39,7 +40,9 @@ use crate::transfers::TransferRecords;
 use crate::verdict::Verdict;
 use crate::views::{AudienceChecker, OpenRelease, RecipientsByView};
 use openings::{AbsentOpenings, ExpectedRecords};
-use roster_order::RosterOrder;
+
+/// How many periodic HEADS leaves may be logged while a RELEASE is still queued. This bounds how far a release can be backdated.
+const OVERTAKING_HEADS_MAX: u64 = 3;
 
 /// A hub's logged statement that it received and decrypted what a leaf of another log published.
 pub(crate) struct Receipt {
@@ -411,4 +414,55 @@ fn find_misplaced_kind(index: u64, kind: LeafKind, continues: bool) -> Option<Le
         return Some(LeafKind::Continues);
     }
     None
+}
+
+/// Tracks where a log first referred to each roster version.
+struct RosterOrder {
+    /// Digests of the rosters in force. Excludes conflicting rosters, because a hub rightly reverts to the version before them.
+    in_force: BTreeSet<RosterDigest>,
+    first_named: BTreeMap<RosterVersion, RosterMention>,
+    heads: u64,
+}
+
+struct RosterMention {
+    index: u64,
+    time: UnixSeconds,
+    heads_before: u64,
+}
+
+impl RosterOrder {
+    fn new(chain: Option<&RosterChain>) -> Self {
+        let in_force = chain.iter().flat_map(|chain| chain.in_force()).map(|roster| roster.digest()).collect();
+        Self { in_force, first_named: BTreeMap::new(), heads: 0 }
+    }
+
+    /// Records that the leaf at `index` refers to a roster.
+    fn record_reference(&mut self, version: RosterVersion, digest: RosterDigest, index: u64, time: UnixSeconds) {
+        let is_newer = self.first_named.last_key_value().is_none_or(|(newest, _)| version > *newest);
+        if is_newer && self.in_force.contains(&digest) {
+            self.first_named.insert(version, RosterMention { index, time, heads_before: self.heads });
+        }
+    }
+
+    /// Returns the newest roster version that the log referred to before `time`.
+    fn newest_version_before(&self, time: UnixSeconds) -> RosterVersion {
+        let named = self.first_named.iter().rfind(|(_, named)| named.time < time);
+        named.map_or_default(|(version, _)| *version)
+    }
+
+    fn record_heads_leaf(&mut self) {
+        self.heads += 1;
+    }
+
+    /// Returns an error message if a RELEASE used an outdated roster. A RELEASE queued before the roster changed is accepted.
+    fn describe_outdated_roster_use(&self, version: RosterVersion, time: UnixSeconds) -> Option<String> {
+        let (newer, named) = self.first_named.range(version..).find(|(newer, _)| **newer > version)?;
+        let was_queued = time <= named.time && self.heads - named.heads_before <= OVERTAKING_HEADS_MAX;
+        if was_queued {
+            return None;
+        }
+
+        let index = named.index;
+        Some(format!("decided under roster version {version}, although leaf {index} already names version {newer}"))
+    }
 }

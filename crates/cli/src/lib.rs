@@ -1,6 +1,5 @@
 //! Internal command-line support for Cresset's programs: help, completions, output, errors, countries, file kinds, periods, keys and deadlines.
 
-
 pub mod country;
 pub mod deadlines;
 mod file_kind;

@@ -5,7 +5,6 @@
 //!
 //! There is no store and no clock here. The crate is internal to Cresset's programs: its API may change in any release.
 
-
 mod cipher;
 mod contents;
 mod draft;

@@ -37,7 +37,6 @@
 //! | `migrate` | One-time repairs of what earlier releases stored |
 //! | [`startup`] | Builds the services and lists their background tasks |
 
-
 pub mod access;
 pub mod activity;
 pub mod benign;

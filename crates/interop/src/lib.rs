@@ -30,7 +30,6 @@
 //! assert!(url.parts().contains(&Observable::read("evil.example")));
 //! ```
 
-
 mod file_intake;
 mod formats;
 mod values;

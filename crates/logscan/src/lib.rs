@@ -5,7 +5,6 @@
 //!
 //! The crate is internal to the node: its API may change in any release.
 
-
 mod input;
 mod scanner;
 #[cfg(test)]

@@ -9,7 +9,6 @@
 //!
 //! This crate is internal to the node; `cresset_node::{network, transport}` are its stable paths.
 
-
 mod attachments;
 mod behaviour;
 mod carrier;

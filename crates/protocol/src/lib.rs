@@ -21,7 +21,6 @@
 //! assert!(marking.at_least_as_strict_as(&Marking::new(Tlp::Green)));
 //! ```
 
-
 pub mod codec;
 pub mod csv;
 pub mod diagnostic;

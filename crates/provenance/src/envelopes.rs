@@ -93,8 +93,7 @@ pub struct Envelopes {
 impl Envelopes {
     /// Deletes another hub's envelope that no longer matches its header, so that the next copy received is stored.
     pub fn drop_damaged_envelope(&self, header: &HeaderDigest) -> Result<()> {
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         if self.status(header)?.is_some_and(|status| status.holding == EnvelopeRetention::Foreign) {
             batch.delete_stored_bytes(Cf::Envelope, header)?;
         }
@@ -198,8 +197,7 @@ impl Envelopes {
 
     /// Erases an envelope, even one not yet received. It is never fetched, stored or served again.
     pub fn erase_envelope(&self, header: &HeaderDigest) -> Result<()> {
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         self.stage_envelope_erasure(&mut batch, header)?;
         batch.commit()?;
         self.db.compact(Cf::Envelope, header.as_bytes());
@@ -395,8 +393,7 @@ impl Envelopes {
         // `bytes()` also counts this hub's envelopes, so it is a cheap upper bound.
         let surplus = if self.bytes() > bytes_max { self.sum_relayed_bytes()?.saturating_sub(bytes_max) } else { 0 };
 
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         let dropped = self.delete_expired_and_surplus(&mut batch, now, surplus, limit)?;
         let dropped = self.delete_expired_derived_envelopes(&mut batch, now, dropped, limit)?;
         batch.commit_unsynced()?;

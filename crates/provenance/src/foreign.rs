@@ -180,8 +180,7 @@ impl Store {
 
     fn delete_audience_keys_and_inbox(&self, log: &LogId) -> Result<()> {
         let inbox = Key::from_log(self.logs.log_number(log)?);
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         batch.delete_prefix(Cf::AudienceKey, log);
         batch.delete_prefix(Cf::Inbox, &inbox);
         batch.commit()

@@ -275,8 +275,7 @@ impl Store {
     }
 
     pub(crate) fn enqueue_append(&self, intake: &DurableAppend) -> Result<u64> {
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         let number = reserve_number(&mut batch, "intake")?;
         batch.put_row(Cf::Intake, Key::from_number(number), intake);
         intake.pieces().for_each(|pieces| batch.retain_pieces(pieces));

@@ -65,8 +65,7 @@ impl Policies {
 
     /// Appends to the local access log. Not synced: it must not slow reading down.
     pub fn put_access(&self, entry: &[u8]) -> Result<()> {
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         let number = reserve_number(&mut batch, "access")?;
         batch.put(Cf::Access, Key::from_number(number), entry);
         batch.commit_unsynced()

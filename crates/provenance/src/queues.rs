@@ -90,8 +90,7 @@ impl Queues {
 
     /// Takes a leaf out of the inbox.
     pub fn remove_inbox(&self, log: &LogId, index: LeafIndex) -> Result<()> {
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         inbox::remove(&mut batch, &[(self.logs.log_number(log)?, index)])?;
         batch.commit_unsynced()
     }
@@ -109,8 +108,7 @@ impl Queues {
     }
 
     pub fn put_delivery(&self, delivery: &Delivery) -> Result<QueueNumber> {
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         let number = reserve_number(&mut batch, "outbox")?;
         batch.put_row(Cf::Outbox, outbox_key(&delivery.to, number), delivery);
         batch.commit()?;
@@ -159,8 +157,7 @@ impl Queues {
 
     /// Dequeues statements that a time-slot leaf has logged. Normally done in that leaf's batch ([`crate::NewLeaf::statements`]).
     pub fn remove_statements(&self, numbers: &[QueueNumber]) -> Result<()> {
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         statements::remove(&mut batch, &numbers.iter().map(|number| number.0).collect())?;
         batch.commit()
     }
@@ -184,8 +181,7 @@ impl Queues {
         }
         let keys = self.keys.data_keys()?.persist_keys(&keys)?;
 
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         let mut numbers = Vec::new();
         for ((entry, document), key) in encrypted.into_iter().zip(keys) {
             let number = QueueNumber(reserve_number(&mut batch, queue.family().name())?);
@@ -199,8 +195,7 @@ impl Queues {
 
     /// Makes the numbers of a queue's next entries greater than `last`.
     pub fn skip_numbers_up_to(&self, queue: Queue, last: QueueNumber) -> Result<()> {
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         let next = reserve_number(&mut batch, queue.family().name())?;
         reserve_numbers(&mut batch, queue.family().name(), last.0.saturating_sub(next))?;
         batch.commit()
@@ -208,8 +203,7 @@ impl Queues {
 
     /// Adds an entry without a document.
     pub fn enqueue_note(&self, queue: Queue, entry: &[u8]) -> Result<QueueNumber> {
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         let number = QueueNumber(reserve_number(&mut batch, queue.family().name())?);
         self.put_entry(&mut batch, queue, number, entry)?;
         batch.commit()?;
@@ -334,8 +328,7 @@ impl Queues {
             self.objects.destroy_object(object, ObjectStatus::Dropped)?;
         }
 
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         if ruling == HeldObjectDecision::Admit {
             let stored = self.objects.catalog.read_stored_record(object)?;
             let (key, record) = stored.ok_or(StoreError::Inconsistent { what: "review" })?;

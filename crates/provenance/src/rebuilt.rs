@@ -44,8 +44,7 @@ impl Store {
     pub fn move_to_release(&self, view: &ObjectRef, release: LeafIndex, now: UnixSeconds) -> Result<()> {
         let target = self.logs.object_key(&ObjectRef { index: release, ..*view })?;
 
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         let mut moved = self.objects.take_object(&mut batch, view)?.ok_or(StoreError::PayloadLost)?;
         moved.record.header = None;
         moved.record.stored = now;

@@ -92,8 +92,7 @@ impl Store {
             if objects.is_empty() { Vec::new() } else { self.objects.encrypt_objects_and_persist_keys(objects)? };
 
         // Counters and statuses are read and then updated.
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         for object in &objects {
             self.objects.delete_replaced_records(&mut batch, &object.record.object)?;
         }

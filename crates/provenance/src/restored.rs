@@ -115,8 +115,7 @@ impl Store {
         let queued = self.load_queued_appends()?;
 
         // All changes go into one batch. Discarded leaves must no longer be delivered to peers.
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         self.take_deliveries(&mut batch, number, LeafIndex(first.0))?;
 
         // Discard the leaves beyond `size`, and then the queued ones, in their original order.
@@ -198,8 +197,7 @@ impl Store {
         let entries = self.logs.entries(log, first.0..end.0)?;
         let queued = self.load_queued_appends()?;
 
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         let leaves = self.take_leaves_to_requeue(&mut batch, number, pending, entries)?;
 
         // They were accepted before anything that is queued now, so they go first.
@@ -264,8 +262,7 @@ impl Store {
             let queued_count = append.leaves.len();
 
             // Decide leaf by leaf: a row can combine several appends, of which only some have reached the log.
-            let _commit = self.db.lock_commit();
-            let mut batch = self.db.new_batch();
+            let (_commit, mut batch) = self.db.begin_commit();
             let waiting = self.dequeue_logged_leaves(&mut batch, log, number, append.leaves, repeats_genesis)?;
 
             if !waiting.is_empty() {
@@ -437,8 +434,7 @@ impl Store {
     /// The writer must be stopped.
     pub fn take_back_publishes(&self, mut is_valid: impl FnMut(&Entry, Option<&AuditPart>) -> bool) -> Result<usize> {
         let queued = self.load_queued_appends()?;
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         let mut canceller = PublishCanceller { next_row: reserve_number(&mut batch, "intake")?, cancelled: 0 };
 
         for (row, DurableAppend { urgent, leaves }) in queued {

@@ -85,8 +85,7 @@ impl Sightings {
     /// Duplicates are skipped. The others are due for sharing with other hubs until
     /// [`Sightings::settle_sightings`].
     pub fn add_sightings(&self, new: &[NewSighting]) -> Result<BTreeSet<SightingName>> {
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         let mut added = BTreeMap::new();
         let mut keys_by_reporter = BTreeMap::<_, BTreeSet<SightingRowKey>>::new();
 

@@ -137,8 +137,7 @@ impl Store {
         let counts = self.unreadable();
         let items = self.keys.unreadable.lock().clone();
 
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         for item in &items {
             match item {
                 EncryptedItem::Object(object) => {

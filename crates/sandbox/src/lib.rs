@@ -5,7 +5,6 @@
 //!
 //! The crate is internal to Cresset's programs: its API may change in any release.
 
-
 mod confine;
 mod message;
 mod parent;

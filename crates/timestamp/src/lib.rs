@@ -6,7 +6,6 @@
 //! DER is read without re-encoding it: signatures cover the original bytes, and time-stamp authorities do not sort
 //! their SETs.
 
-
 use std::cell::Cell;
 use std::time::Duration;
 

@@ -5,10 +5,10 @@ use std::sync::LazyLock;
 
 use clap::{Parser, Subcommand};
 use cresset_cli::HelpLayout;
-use cresset_control::export::commands::ExportArguments;
-use cresset_control::log::commands::LogArguments;
+use cresset_control::export::ExportArguments;
+use cresset_control::log::LogArguments;
 use cresset_control::recovery::GateCommand;
-use cresset_control::renewal::commands::CrlCommand;
+use cresset_control::renewal::CrlCommand;
 use cresset_control::withdrawals::types::WithdrawRequest;
 use cresset_control::{
     accounts, activity, benign, console, contacts, contributions, history, impact, leaving, legal_holds, list, log,
@@ -244,7 +244,7 @@ pub(crate) enum HubCommand {
     /// List every key of this hub: algorithm, custody, lifetime, and how to replace it.
     Keys(keys::KeysArguments),
     /// Request new keys and a new certificate.
-    Renew(renewal::commands::RenewArguments),
+    Renew(renewal::RenewArguments),
     /// Make an incremental backup, or verify earlier ones. The hub may keep running.
     Backup(backup::BackupArguments),
     /// Restore a backup into an empty data directory.
@@ -290,7 +290,7 @@ pub(crate) enum AuditCommand {
     /// Export the logs as a signed bundle for an auditor.
     Export(ExportArguments),
     /// List hubs whose log forked, and export the proof.
-    Evidence(log::commands::EvidenceArguments),
+    Evidence(log::EvidenceArguments),
     /// List the recorded operator actions: who, when and why.
     Orders(orders::OrdersArguments),
     /// Check the record of who read, wrote and changed what.

@@ -103,7 +103,7 @@ pub(crate) fn run_backup(config: &Config, arguments: &BackupArguments, output: O
         response => response.map_err(ClientError::with_write_hint)?,
     };
 
-    output.print(&response, disk::text::render_backup_summary);
+    output.print(&response, disk::types::render_backup_summary);
     let has_pruning_failed = arguments.keep.is_some() && response.pruned.is_none();
     Ok(if response.faulty || has_pruning_failed { ExitCode::Failure } else { ExitCode::Ok })
 }
@@ -172,7 +172,8 @@ pub(crate) fn run_restore(config: &Config, arguments: &RestoreArguments, output:
     let rolled_back = cresset_hub::tables::restore_notes();
     let response =
         BackupResponse { warnings, rolled_back, ..build_backup_response(&directory, &name, &restored.manifest, 0) };
-    Ok(output.print_success(&response, |response| disk::text::render_restore(response, has_fence, advice.next_step))?)
+    Ok(output
+        .print_success(&response, |response| disk::types::render_restore(response, has_fence, advice.next_step))?)
 }
 
 /// Returns the consortium id of the data directory, or else that of `--consortium`.

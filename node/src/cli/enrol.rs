@@ -192,7 +192,7 @@ fn build_report(
         log_id: checked.log_id().to_string(),
         consortium: consortium.to_string(),
         recovery_key: is_in_file.then_some(recovery_file),
-        recovery_key_fingerprint: recovery::fingerprint(&checked.body().recovery_key),
+        recovery_key_fingerprint: fingerprint(&checked.body().recovery_key),
     }
 }
 

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use cresset_api::Output;
 use cresset_api::client::ControlClient;
 use cresset_control::export::bundle::export_from_stopped_hub;
-use cresset_control::export::commands::{ExportArguments, build_request, export_audit_bundle, render_export};
+use cresset_control::export::{ExportArguments, build_request, export_audit_bundle, render_export};
 use cresset_hub::activity::record_offline_action;
 use cresset_hub::config::BackendKind;
 use cresset_hub::state::clock::system_clock;

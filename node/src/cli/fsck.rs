@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{ExitCode, Output};
-use cresset_control::disk;
 use cresset_control::disk::types::{FsckResponse, FsckState};
-use cresset_control::disk::{StoreCheckScope, build_fsck_response, build_repair_response};
-use cresset_control::log::commands::FsckArguments;
+use cresset_control::disk::{self, StoreCheckScope, build_fsck_response, build_repair_response};
+use cresset_control::log::FsckArguments;
 use cresset_crypto::Verifier;
 use cresset_hub::activity::record_offline_action;
 use cresset_hub::state::clock::system_clock;
@@ -47,7 +46,7 @@ pub(crate) fn run_fsck_command(config: &Config, arguments: &FsckArguments, outpu
         record_offline_action(&config.hub, ActionKind::OtherChange, "log fsck --repair".to_owned());
     }
 
-    output.print(&report, disk::text::render_fsck);
+    output.print(&report, disk::types::render_fsck);
 
     // This comes last, because the hub must be able to start before an import can repair an old roster.
     if is_stopped {

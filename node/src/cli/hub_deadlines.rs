@@ -1,8 +1,8 @@
 //! Loads the deadlines of a hub that may be stopped.
 
 use cresset_cli::deadlines::{Deadline, DeadlineKind};
-use cresset_control::status::deadlines::{collect_stored_deadlines, parse_certificate_deadline};
 use cresset_control::status::types::StatusResponse;
+use cresset_control::status::{collect_stored_deadlines, parse_certificate_deadline};
 use cresset_crypto::Verifier;
 use cresset_gateway::listener::{read_pem_certificates, self_signed_certificate_path};
 use cresset_hub::state::data_dir::DataDir;

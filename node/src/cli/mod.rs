@@ -27,9 +27,9 @@ use std::process::ExitCode as ProcessExitCode;
 use clap::CommandFactory;
 use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, ExitCode, Output};
-use cresset_control::log::commands::{LogArguments, LogCommand};
+use cresset_control::log::{LogArguments, LogCommand};
 use cresset_control::recovery::GateCommand;
-use cresset_control::renewal::commands::CrlCommand;
+use cresset_control::renewal::CrlCommand;
 use cresset_control::roster::RosterCommand as ChainCommand;
 use cresset_control::{
     accounts, activity, benign, console, contacts, contributions, history, impact, inbox, leaving, legal_holds, list,
@@ -205,7 +205,7 @@ fn dispatch_hub(command: &HubCommand, config: &Path, output: Output) -> NodeComm
             run_and_record(config, order, |config| recover::recover_hub_or_request_welcome(config, arguments, output))
         }
 
-        HubCommand::Renew(arguments) => Ok(renewal::commands::request_key_renewal(&client()?, arguments, output)?),
+        HubCommand::Renew(arguments) => Ok(renewal::request_key_renewal(&client()?, arguments, output)?),
         HubCommand::Gate(GateCommand::Open(arguments)) => {
             Ok(recovery::run_gate_command(&client()?, arguments, output)?)
         }
@@ -220,9 +220,9 @@ fn dispatch_log(arguments: &LogArguments, config: &Path, output: Output) -> Node
     let client = || new_control_client(config);
     let outcome = match &arguments.command {
         Some(LogCommand::Fsck(arguments)) => return fsck::run_fsck_command(&Config::load(config)?, arguments, output),
-        Some(LogCommand::ExportTiles(arguments)) => log::commands::export_tiles(&client()?, arguments, output),
-        Some(LogCommand::Prove(arguments)) => log::commands::write_proof(&client()?, arguments),
-        None => log::commands::show_log(&client()?, arguments, output),
+        Some(LogCommand::ExportTiles(arguments)) => log::run_export_tiles_command(&client()?, arguments, output),
+        Some(LogCommand::Prove(arguments)) => log::write_proof(&client()?, arguments),
+        None => log::show_log(&client()?, arguments, output),
     };
     Ok(outcome?)
 }
@@ -231,7 +231,7 @@ fn dispatch_audit(command: &AuditCommand, config: &Path, output: Output) -> Node
     let client = || new_control_client(config);
     let outcome = match command {
         AuditCommand::Export(arguments) => return export::run_export(&Config::load(config)?, arguments, output),
-        AuditCommand::Evidence(arguments) => log::commands::show_and_save_evidence(&client()?, arguments, output),
+        AuditCommand::Evidence(arguments) => log::show_and_save_evidence(&client()?, arguments, output),
         AuditCommand::Orders(arguments) => orders::list_operator_actions(&client()?, arguments, output),
         AuditCommand::Activity(command) => activity::run_activity_command(&client()?, command, output),
     };
@@ -306,9 +306,7 @@ fn dispatch_roster(client: &ControlClient, command: &RosterCommand, output: Outp
         RosterCommand::Chain(ChainCommand::Consent(arguments)) => roster::consent_to_roster(client, arguments, output),
         RosterCommand::Chain(ChainCommand::Switch(arguments)) => roster::switch_chain(client, arguments, output),
         RosterCommand::Proposals => cresset_proposals::commands::run(client, output),
-        RosterCommand::Crl(CrlCommand::Import { file }) => {
-            renewal::commands::import_revocation_list(client, file, output)
-        }
+        RosterCommand::Crl(CrlCommand::Import { file }) => renewal::run_crl_command(client, file, output),
     }
 }
 

@@ -434,7 +434,7 @@ fn build_standby_control_server(
     control: &UnixListener,
     role: watch::Receiver<ProcessRole>,
     stop: CancellationToken,
-) -> Result<impl Future<Output = std::io::Result<()>> + Send + use<>, NodeError> {
+) -> Result<impl Future<Output = io::Result<()>> + Send + use<>, NodeError> {
     let socket = control.as_fd().try_clone_to_owned().and_then(|socket| UnixListener::from_std(socket.into()));
     let routes = Router::new().fallback(reject_request_on_standby).with_state(role);
     let server = axum::serve(socket.map_err(NodeError::Runtime)?, routes);

@@ -8,7 +8,6 @@
 //!
 //! Not for production: the keys are a SQLite file that is only as safe as its PIN.
 #![allow(clippy::indexing_slicing, clippy::panic, reason = "test code fails loudly")]
-
 #![cfg(feature = "module")]
 
 use kryoptic_lib::fns::general::{fn_get_function_list, fn_get_interface, fn_get_interface_list};

@@ -8,7 +8,6 @@
 //!
 //! The crate is internal to the node: its API may change in any release.
 
-
 mod accounts;
 mod alerts;
 

@@ -54,7 +54,7 @@ fn report_releases_to_hub(
     // Look up the other hub, and our own logs, in the consortium's member list.
     let snapshot = local.membership.snapshot();
     let hub = snapshot.roster.find(&query.hub).map_err(ServiceError::not_found_with_message)?.clone();
-    let own_logs = snapshot.roster.hub(&local.me).map(|own| own.logs.clone()).unwrap_or_default();
+    let own_logs = snapshot.roster.hub(&local.me).map_or_default(|own| own.logs.clone());
     let since = UnixSeconds(query.since);
 
     // Add up the releases in each of this hub's logs, and count the deliveries that are still queued.

@@ -3,7 +3,6 @@
 //! Each topic is a folder: `mod.rs` has its operations with their handlers, and `commands` its command line.
 //! The console calls the same services. The crate is internal to the node: its API may change in any release.
 
-
 pub mod accounts;
 pub mod activity;
 pub mod benign;
@@ -73,7 +72,7 @@ use self::search::ValueSearchService;
 use self::sites::DeclaredSites;
 use self::status::StatusService;
 use self::withdrawals::WithdrawalService;
-use crate::publish::holds::HeldPublishService;
+use publish::HeldPublishService;
 
 /// The services behind all control routes, for the router and for tests.
 pub struct ControlServices {

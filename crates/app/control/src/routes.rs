@@ -9,15 +9,14 @@ use cresset_hub::startup::HubServices;
 use cresset_hub::subject::GatewayData;
 use cresset_misp::MispGateway;
 
-use crate::publish::{self, holds};
 use crate::quarantine::{self, QuarantineOrders};
 use crate::roster::{self, consent};
+use crate::search;
 use crate::search::listing::{self, BlockListExplainer};
-use crate::search::{self};
 use crate::subject::{self, SubjectRequests};
 use crate::{
     ControlServices, accounts, activity, benign, contacts, contributions, disk, explain, export, history, impact,
-    leaving, legal_holds, list, log, objects, orders, plans, policy, recovery, renewal, review, sites, status,
+    leaving, legal_holds, list, log, objects, orders, plans, policy, publish, recovery, renewal, review, sites, status,
     withdrawals,
 };
 
@@ -37,7 +36,7 @@ impl ControlServices {
         let subjects = SubjectRequests::new(context, data, self.action_log.clone());
         let admin = Arc::new(AccountAdmin::new(context.accounts.clone(), context.hub.clone()));
 
-        let names = policy::names::KnownNames {
+        let names = policy::KnownNames {
             policies: self.policies.clone(),
             context: context.clone(),
             connectors: self.status.targets.clone(),
@@ -55,7 +54,7 @@ impl ControlServices {
             .merge(explain::routes(self.explainer.clone()))
             .merge(export::routes(self.export.clone()))
             .merge(history::routes(services.history.clone()))
-            .merge(holds::routes(self.holds.clone()))
+            .merge(publish::hold_routes(self.holds.clone()))
             .merge(impact::routes(self.logs.clone(), services.withdrawals.clone()))
             .merge(leaving::routes(self.leave.clone()))
             .merge(legal_holds::routes(services.withdrawals.clone()))
@@ -66,7 +65,7 @@ impl ControlServices {
             .merge(orders::routes(self.action_log.clone()))
             .merge(plans::routes(self.plans.clone()))
             .merge(policy::routes(self.policies.clone()))
-            .merge(policy::names::routes(names))
+            .merge(policy::name_routes(names))
             .merge(publish::routes(self.publishing.clone()))
             .merge(quarantine::routes(QuarantineOrders::new(services)))
             .merge(recovery::routes(services.lifecycle.clone()))

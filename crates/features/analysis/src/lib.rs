@@ -2,7 +2,6 @@
 //!
 //! The crate is internal to the node: its API may change in any release.
 
-
 mod body;
 pub mod commands;
 pub mod control;

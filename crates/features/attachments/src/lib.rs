@@ -7,7 +7,6 @@
 //!
 //! The crate is internal to Cresset's programs: its API may change in any release.
 
-
 pub mod backup;
 pub mod commands;
 mod config;

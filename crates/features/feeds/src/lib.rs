@@ -3,7 +3,6 @@
 //!
 //! The crate is internal to the node: its API may change in any release.
 
-
 mod blocklist;
 pub mod commands;
 pub mod control;

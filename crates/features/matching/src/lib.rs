@@ -6,7 +6,6 @@
 //!
 //! The crate is internal to Cresset's programs: its API may change in any release.
 
-
 mod answer;
 mod ask;
 mod background;

@@ -542,8 +542,7 @@ fn reject_restricted_proposal_distribution(input: &Fields, attribute: Option<&Fi
 
 /// The proposed content. What `input` omits is taken from `attribute`, except for an attached file.
 fn read_proposed_fields(input: &Fields, attribute: Option<&Fields>) -> Result<Fields, AnnotationError> {
-    let mut fields =
-        attribute.map_or_default(|attribute| copy_selected_non_null_fields(attribute, &PROPOSED_FIELDS));
+    let mut fields = attribute.map_or_default(|attribute| copy_selected_non_null_fields(attribute, &PROPOSED_FIELDS));
     fields.remove("data");
     fields.extend(copy_selected_non_null_fields(input, &PROPOSED_FIELDS));
     fields.extend(copy_selected_non_null_fields(input, &["proposal_to_delete"]));

@@ -489,8 +489,7 @@ impl AttributeCriteria {
         }
 
         // The version may be a number or a string.
-        let version =
-            object.and_then(|object| object.get("template_version")).map_or_default(Value::to_string);
+        let version = object.and_then(|object| object.get("template_version")).map_or_default(Value::to_string);
         passes_filter(&self.template_version, [version.trim_matches('"')])
     }
 

@@ -3,7 +3,6 @@
 //! It works on the [served events](cresset_interop::misp::served) of `cresset-interop`, to which its traits add methods. It is a
 //! crate of its own because it computes: it is optimised, and the gateway `cresset-misp` is not.
 
-
 mod annotations;
 mod clusters;
 mod contribution;

@@ -7,7 +7,6 @@
 //!
 //! The crate is internal to the node: its API may change in any release.
 
-
 mod channel;
 mod collect;
 pub mod commands;

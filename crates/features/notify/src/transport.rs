@@ -567,9 +567,8 @@ mod tests {
 
     #[test]
     fn retry_after_is_passed_on_up_to_five_minutes() {
-        let pause = |seconds| {
-            Throttled("busy".into(), Duration::from_secs(seconds)).into_connector_failure().retry_after
-        };
+        let pause =
+            |seconds| Throttled("busy".into(), Duration::from_secs(seconds)).into_connector_failure().retry_after;
         assert_eq!((pause(7), pause(86_400)), (Some(Duration::from_secs(7)), Some(RETRY_AFTER_MAX)));
     }
 

@@ -4,7 +4,6 @@
 //!
 //! The crate is internal to Cresset's programs: its API may change in any release.
 
-
 pub mod commands;
 mod feature;
 mod overview;

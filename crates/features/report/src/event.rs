@@ -277,8 +277,7 @@ fn format_key_point(point: &KeyPoint) -> String {
 }
 
 fn format_comment(comment: Option<&str>) -> String {
-    comment
-        .map_or_default(|comment| format!("\n  - Comment: {}", escape_markdown(&comment.replace('\n', " "))))
+    comment.map_or_default(|comment| format!("\n  - Comment: {}", escape_markdown(&comment.replace('\n', " "))))
 }
 
 fn append_omitted_count(lines: impl Iterator<Item = String>, rest: usize) -> Vec<String> {

@@ -6,7 +6,6 @@
 //!
 //! The crate is internal to the node: its API may change in any release.
 
-
 pub mod activity;
 mod audience;
 mod bursts;

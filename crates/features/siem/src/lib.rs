@@ -6,7 +6,6 @@
 //!
 //! The crate is internal to the node: its API may change in any release.
 
-
 mod activity_stream;
 pub mod commands;
 mod config;

@@ -2,7 +2,6 @@
 //!
 //! The crate is internal to Cresset's programs: its API may change in any release.
 
-
 pub mod commands;
 mod config;
 mod control;

@@ -11,7 +11,7 @@ use cresset_provenance::chunks::{BaseUnits, FRONT_BYTES_MAX, parse_front};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use thiserror::Error;
 
-use super::summary::{self, VerificationRecord};
+use super::summary::VerificationRecord;
 use super::{Catalog, CatalogSummary};
 use crate::error::ServiceError;
 
@@ -155,8 +155,7 @@ impl Catalog {
             let bytes = details.summary()?;
             let summary = CatalogSummary::from_bytes(details.title.clone(), bytes)?;
             self.summaries_read.fetch_add(1, Ordering::Relaxed);
-            let is_small =
-                CatalogSummary::decode_verification_record(bytes) == Some(VerificationRecord::Small);
+            let is_small = CatalogSummary::decode_verification_record(bytes) == Some(VerificationRecord::Small);
             // The caller gets the summaries of large versions too, but those are never opened here.
             let admitted = admit(number, summary, is_small);
             if is_small { admitted } else { None }

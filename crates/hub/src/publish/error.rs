@@ -279,13 +279,20 @@ impl PublishError {
     pub const fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::Halted(ReleaseHaltReason::Stopped(_) |
-ReleaseHaltReason::SuspendedByQuorum |
-ReleaseHaltReason::SuspendedTemporarily(_) |
-ReleaseHaltReason::SwitchUnconfirmed | ReleaseHaltReason::OldWireVersion(_)) |
-Self::RosterChanged | Self::PolicyChanged | Self::Policy(_) |
-Self::WriterStuck | Self::Store(_) | Self::Audience(_) | Self::Randomness(_) |
-Self::Encrypt(EncryptError::Stream(_) | EncryptError::Randomness(_))
+            Self::Halted(
+                ReleaseHaltReason::Stopped(_)
+                    | ReleaseHaltReason::SuspendedByQuorum
+                    | ReleaseHaltReason::SuspendedTemporarily(_)
+                    | ReleaseHaltReason::SwitchUnconfirmed
+                    | ReleaseHaltReason::OldWireVersion(_)
+            ) | Self::RosterChanged
+                | Self::PolicyChanged
+                | Self::Policy(_)
+                | Self::WriterStuck
+                | Self::Store(_)
+                | Self::Audience(_)
+                | Self::Randomness(_)
+                | Self::Encrypt(EncryptError::Stream(_) | EncryptError::Randomness(_))
         )
     }
 }

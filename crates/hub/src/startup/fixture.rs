@@ -15,9 +15,7 @@ use cresset_network::transport::fixture::{Consortium, NOW, hub_params, name};
 use cresset_policy::detectors::Detectors;
 use cresset_protocol::codec;
 use cresset_protocol::envelope::EnvelopeHeader;
-use cresset_protocol::ids::{
-    Country, HeaderDigest, HubId, LeafIndex, PolicyDigest, RosterVersion, UnixSeconds,
-};
+use cresset_protocol::ids::{Country, HeaderDigest, HubId, LeafIndex, PolicyDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};
 use cresset_protocol::membership::digest::{consortium_id, roster_digest, roster_signing_bytes};

@@ -3,7 +3,6 @@
 pub mod contacts;
 pub mod deliver;
 pub mod envelopes;
-pub mod evidence;
 pub mod gate;
 pub mod heads;
 pub mod heartbeat;

@@ -1,4 +1,7 @@
 //! Drives the sync engine: network in, store and network out. One task owns the engine.
+//!
+//! The engine decides when a fork needs an EVIDENCE leaf in the local log, on the URGENT lane. Each hub that replicates that leaf
+//! verifies it and writes its own, so it reaches every honest hub.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +9,8 @@ use std::time::Duration;
 
 use cresset_crypto::Verifier;
 use cresset_network::{EntriesRequest, NetworkEvent, NetworkHandle, PathRequest, RequestError};
-use cresset_protocol::ids::{HubId, LeafIndex, LogId, TreeSize};
+use cresset_protocol::ids::{Binding, HubId, LeafIndex, LogId, TreeSize, UnixSeconds};
+use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::entry::{CheckedEntry, Entry};
 use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::log::leaf::LeafKind;
@@ -15,16 +19,20 @@ use cresset_protocol::log::public::{HeadsShare, PublicShare, RosterShare};
 use cresset_protocol::log::writer::Head;
 use cresset_protocol::sync::comparison::WantedNote;
 use cresset_protocol::sync::engine::{
-    MirrorCommit, MirrorState, ProtocolViolation, SyncEngine, SyncEngineInput, SyncEngineOutput,
+    MirrorCommit, MirrorState, ProtocolViolation, STALE_S, SyncEngine, SyncEngineInput, SyncEngineOutput,
 };
 use cresset_protocol::sync::envelope_queue::QueueInput;
-use cresset_provenance::StoreError;
+use cresset_protocol::{codec, domain};
+use cresset_provenance::log_writer::Lane;
 use cresset_provenance::logs::peers::HeadObservation;
+use cresset_provenance::own_log::PublishKey;
+use cresset_provenance::{NewLeaf, StoreError};
 use cresset_tasks::block_in_place;
 use tokio::sync::mpsc;
 
 use super::envelopes::FetchLanes;
-use super::{ReplicationStatus, Replicator, SeenCheckpoint, evidence, gate, heads};
+use super::{ReplicationStatus, Replicator, SeenCheckpoint, gate, heads};
+use crate::log::LocalLog;
 use crate::log::relay::may_fetch_envelope;
 use crate::sync::roster_push::PushTask;
 
@@ -192,9 +200,7 @@ impl ReplicationTask {
             SyncEngineOutput::Convicted { at, evidence } => self.freeze_forked_log(at, &evidence),
 
             // Put such a proof into our own log, for all to see.
-            SyncEngineOutput::Testify(evidence) => {
-                block_in_place(|| evidence::append_evidence_leaf(&self.sync.log, &evidence))
-            }
+            SyncEngineOutput::Testify(evidence) => block_in_place(|| append_evidence_leaf(&self.sync.log, &evidence)),
         }
     }
 
@@ -220,7 +226,7 @@ impl ReplicationTask {
         let result = block_in_place(|| {
             // Hold the ingest lock, so that no object passes the fork check and is then stored after the log is frozen.
             let _intake = self.sync.ingest.ingest_lock.lock();
-            evidence::record_fork(&self.sync.log, at, evidence)
+            record_fork(&self.sync.log, at, evidence)
         });
         if let Err(error) = result {
             tracing::error!(log = %evidence.log, %error, "evidence of a fork cannot be stored");
@@ -425,7 +431,7 @@ fn load_engine(sync: &Replicator) -> Result<SyncEngine, StoreError> {
         }
     }
     let mut engine = SyncEngine::new(sync.me, directory, Arc::new(Verifier), stored);
-    evidence::restore_frozen_logs(&sync.log, &mut engine)?;
+    restore_frozen_logs(&sync.log, &mut engine)?;
     Ok(engine)
 }
 
@@ -436,4 +442,75 @@ fn load_mirror_state(sync: &Replicator, log: &LogId) -> Result<MirrorState, Stor
     let note = stored.and_then(|head| directory.log(log)?.parse_note(&head.note).ok());
     let head = note.and_then(|note| directory.log(log)?.verify_note(note, &Verifier).ok());
     Ok(MirrorState { frontier, head })
+}
+
+/// The status of another hub's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MirroredLogStatus {
+    /// The log is growing normally.
+    Growing,
+    /// No larger head for half an hour: its hub is down, or somebody holds its checkpoints back.
+    Stale,
+    /// It forked, and is valid up to this size.
+    Frozen(TreeSize),
+    /// It ended with CLOSE: its hub has left.
+    Closed,
+}
+
+pub(crate) fn restore_frozen_logs(local: &LocalLog, engine: &mut SyncEngine) -> Result<(), StoreError> {
+    for (_, _, bytes) in local.store.logs.all_evidence()? {
+        let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
+        engine.resume_frozen(&share);
+        if share.log == local.id {
+            local.writer.convicted();
+        }
+    }
+    Ok(())
+}
+
+/// Stores new evidence and logs an alarm.
+pub fn record_fork(local: &LocalLog, at: TreeSize, share: &EvidenceShare) -> Result<(), StoreError> {
+    local.store.logs.put_evidence(&share.log, at, &codec::encode(share))?;
+    let directory = local.membership.snapshot().directory.clone();
+    let origin = directory.log(&share.log).map_or_default(|known| known.origin.clone());
+    if share.log == local.id {
+        local.writer.convicted();
+        tracing::error!(%origin, %at, "THIS HUB'S LOG signed two histories: two nodes run with one key, or its database was restored; nothing more is signed until officers list its next generation");
+    } else {
+        tracing::error!(%origin, %at, "a log signed two histories; it is frozen here until officers list its next generation (`cresset audit evidence` has the proof)");
+    }
+    Ok(())
+}
+
+/// The status of a log, from the store.
+pub fn mirrored_log_status(local: &LocalLog, log: &LogId, head_time: Option<UnixSeconds>) -> MirroredLogStatus {
+    match local.store.logs.frozen_at(log) {
+        Ok(Some(at)) => MirroredLogStatus::Frozen(at),
+        _ if matches!(local.store.logs.is_closed(log), Ok(true)) => MirroredLogStatus::Closed,
+        _ if head_time.is_some_and(|time| local.now().0.saturating_sub(time.0) > STALE_S) => MirroredLogStatus::Stale,
+        _ => MirroredLogStatus::Growing,
+    }
+}
+
+impl std::fmt::Display for MirroredLogStatus {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Growing => f.write_str("growing"),
+            Self::Stale => f.write_str("stale"),
+            Self::Frozen(at) => write!(f, "frozen at {at}"),
+            Self::Closed => f.write_str("closed"),
+        }
+    }
+}
+
+/// Writes the EVIDENCE leaf, once.
+pub(crate) fn append_evidence_leaf(local: &LocalLog, share: &EvidenceShare) {
+    let key = PublishKey(domain::LOG.digest(&[b"evidence", &codec::encode(share)]));
+    match local.leaf_maker(true).build_public_leaf(&PublicShare::Evidence(Box::new(share.clone())), Binding([0; 32])) {
+        Ok(leaf) => {
+            let leaves = vec![NewLeaf { publish_key: Some(key), ..leaf }];
+            local.writer.append(leaves, Lane::Urgent, Box::new(|answer| tracing::info!(?answer, "evidence logged")));
+        }
+        Err(error) => tracing::error!(%error, "evidence cannot be logged"),
+    }
 }

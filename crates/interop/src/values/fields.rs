@@ -94,9 +94,7 @@ mod tests {
             "Attribute": [{ "type": "filename", "value": "a", "Tag": ["kill-chain:delivery"] }],
         }});
         let object = MispFormat.parse(event.to_string().as_bytes()).unwrap();
-        let named = |role| {
-            BTreeSet::from_iter(labels(&MispSchema, &object.units, role).into_iter().map(|label| label))
-        };
+        let named = |role| BTreeSet::from_iter(labels(&MispSchema, &object.units, role));
         assert_eq!(named(FieldRoles::OBJECT_LABEL), BTreeSet::from(["apt:bear".to_owned()]));
         assert_eq!(named(FieldRoles::LABEL), BTreeSet::from(["apt:bear", "kill-chain:delivery"].map(str::to_owned)));
     }

@@ -144,7 +144,12 @@ fn warning_lists_guard_their_hosts_without_hiding_pages_and_tenants() {
 
 #[test]
 fn own_values_are_guarded_with_their_parents_and_exceptions_are_narrow() {
-    let local = LocalValues { own: values("at.hub.example 198.18.7.0/24"), constituents: values("grid.example duckdns.org"), benign: values("203.0.113.53 https://files.example/tool.exe"), ..LocalValues::default() };
+    let mut local = LocalValues {
+        own: values("at.hub.example 198.18.7.0/24"),
+        constituents: values("grid.example duckdns.org"),
+        benign: values("203.0.113.53 https://files.example/tool.exe"),
+        ..LocalValues::default()
+    };
     local.allowed = values("old.grid.example 198.18.0.0/15 8.8.4.4");
     let guard = Guard::new(Arc::new(IndexedLists::default()), &local);
     assert_guarded(

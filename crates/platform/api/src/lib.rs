@@ -5,7 +5,6 @@
 //!
 //! The crate is internal to the node: its Rust API may change in any release. The JSON may not.
 
-
 pub mod caller;
 pub mod client;
 pub mod command_error;

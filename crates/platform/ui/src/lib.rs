@@ -6,7 +6,6 @@
 //!
 //! The crate is internal to the node: its API may change in any release.
 
-
 // The shared templates are compiled both here and in other crates, and must use the same paths in both.
 extern crate self as cresset_ui;
 

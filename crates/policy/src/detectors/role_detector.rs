@@ -349,9 +349,8 @@ impl<'a> KnownRoles<'a> {
     }
 
     fn get_or_collect_roles(&self) -> &Roles {
-        self.roles.get_or_init(|| {
-            self.source.map_or_default(|(schema, units, assets)| collect_roles(schema, units, assets))
-        })
+        self.roles
+            .get_or_init(|| self.source.map_or_default(|(schema, units, assets)| collect_roles(schema, units, assets)))
     }
 
     fn is_asset_for_detection(&self, value: &str) -> bool {

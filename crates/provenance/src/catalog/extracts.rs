@@ -150,8 +150,7 @@ impl Catalog {
         objects: &[Key],
         obsolete: &[ExtractId],
     ) -> Result<()> {
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         for id in obsolete {
             batch.delete(Cf::Extract, id.key());
         }

@@ -192,8 +192,7 @@ impl Catalog {
         let changes =
             Vec::from_iter(notices.iter().zip(&keys).map(|((kind, record), key)| (*kind, key, record.stored)));
 
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         append_changes(&mut batch, &changes)?;
         batch.commit_unsynced()
     }

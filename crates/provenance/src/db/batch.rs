@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cresset_protocol::codec;
+use parking_lot::MutexGuard;
 use rocksdb::WriteBatch;
 
 use super::embedded::RocksBackend;
@@ -71,6 +72,11 @@ impl BackendBatch<'_> {
 }
 
 impl Db {
+    /// Takes the commit lock, and begins a batch under it.
+    pub(crate) fn begin_commit(&self) -> (MutexGuard<'_, ()>, Batch<'_>) {
+        (self.lock_commit(), self.new_batch())
+    }
+
     pub(crate) fn new_batch(&self) -> Batch<'_> {
         Batch {
             db: self,

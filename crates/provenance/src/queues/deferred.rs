@@ -25,8 +25,7 @@ impl Queues {
     pub fn defer(&self, log: &LogId, index: LeafIndex, retry: DeferredRetry) -> Result<()> {
         let number = self.logs.log_number(log)?;
         let leaf = Key::from_leaf(number, index);
-        let _commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (_commit, mut batch) = self.db.begin_commit();
         batch.put(Cf::Cursor, Key::from_bytes(PREFIX).append(leaf.as_ref()), [u8::from(retry == DeferredRetry::Inbox)]);
         inbox::remove(&mut batch, &[(number, index)])?;
         batch.commit_unsynced()

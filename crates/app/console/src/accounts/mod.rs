@@ -355,7 +355,7 @@ async fn stage_and_preview_import(
         new_keys: form.has("new_keys", "yes"),
         ignore_columns: form.text("ignore_columns").to_owned(),
     };
-    let file = files.into_iter().next().map(|file| file.bytes).unwrap_or_default();
+    let file = files.into_iter().next().map_or_default(|file| file.bytes);
     if file.is_empty() {
         form.add_error("file", "choose a CSV file that is not empty");
     }

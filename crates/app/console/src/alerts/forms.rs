@@ -60,7 +60,7 @@ pub(crate) fn add_form_error(form: &mut FormFields, error: AlertError) -> Result
             let PageError { message, hint, .. } = error.into();
             form.add_error(
                 "",
-                text::capitalise_first_letter(message) + &hint.map(|hint| format!(" ({hint})")).unwrap_or_default(),
+                text::capitalise_first_letter(message) + &hint.map_or_default(|hint| format!(" ({hint})")),
             );
         }
         other => return Err(to_page_error(other)),

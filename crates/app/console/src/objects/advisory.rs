@@ -254,7 +254,7 @@ fn read_string<'v>(value: &'v Value, pointer: &str) -> &'v str {
 }
 
 fn read_array<'v>(value: &'v Value, pointer: &str) -> &'v [Value] {
-    value.pointer(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default()
+    value.pointer(pointer).and_then(Value::as_array).map_or_default(Vec::as_slice)
 }
 
 #[cfg(test)]

@@ -346,7 +346,7 @@ fn remove_false_positives(
     }
 
     // The value may have been reported in another object, which may no longer have it.
-    let schema = super::outline::find_schema(context, object);
+    let schema = outline::find_schema(context, object);
     for indicator in indicators(schema, object.view()).filter(|indicator| indicator.uuid == attribute) {
         for sighting in sightings.load_false_positives()?.find_sightings_excluding_indicator(reader, &indicator) {
             sightings.remove_first_removable_sighting(principal, &sighting, |uuid| *uuid == sighting)?;

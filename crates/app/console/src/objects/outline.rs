@@ -288,7 +288,7 @@ pub(crate) fn find_schema<'c>(context: &'c GatewayContext, object: &AuthorisedVi
 /// The whole object's handling restrictions other than TLP.
 pub(crate) fn describe_object_restrictions(context: &GatewayContext, object: &AuthorisedView) -> Vec<String> {
     let container = object.view().units().of_kind(UnitKind::Container).next();
-    container.map(|unit| describe_handling_restrictions(context, &unit.marking)).unwrap_or_default()
+    container.map_or_default(|unit| describe_handling_restrictions(context, &unit.marking))
 }
 
 /// Describes each handling restriction of a marking other than its TLP, such as "only to DE, FR".

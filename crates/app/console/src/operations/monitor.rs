@@ -25,7 +25,7 @@ use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_hub::log::status::{self, SigningStatus};
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::{self, Publisher};
-use cresset_hub::sync::evidence::MirroredLogStatus;
+use cresset_hub::sync::replicate::MirroredLogStatus;
 use cresset_policy::explain::explain;
 use cresset_policy::release::ReleaseAudit;
 use cresset_policy::{Engine, Obligation, Rule};

@@ -383,7 +383,7 @@ fn describe_unblocked_values(
     let output = OutputTarget::for_machine(ExportSurface::BlockList, CarriedMarkings::None);
     let reader = context.access.reader(principal, output, Arc::downgrade(&request)).for_internal_use();
     let list_readable = |reader: &Reader<'_>| -> Result<Vec<Indicator>, StoreError> {
-        Ok(reader.open_draft(handle, view.clone())?.map(|readable| list_marked(readable.view())).unwrap_or_default())
+        Ok(reader.open_draft(handle, view.clone())?.map_or_default(|readable| list_marked(readable.view())))
     };
     let served = list_readable(&reader)?;
     let but_for_pap = if served.len() < marked { list_readable(&reader.ignoring_pap())?.len() } else { marked };

@@ -93,7 +93,7 @@ impl PlanSummary {
 
         let with_titles = |text: String| {
             let concerned = titles.get(&text).filter(|_| objects.len() > 1);
-            (capitalise_first_letter(text), concerned.map(|titles| abridge(titles)).unwrap_or_default())
+            (capitalise_first_letter(text), concerned.map_or_default(|titles| abridge(titles)))
         };
         let subject = match objects {
             [object] => outline::format_heading(context, &object.view),

@@ -263,7 +263,7 @@ fn find_sign_in_account(accounts: &AccountIndex, wanted: Option<&str>) -> Result
     match people.filter(is_wanted).collect::<Vec<_>>().as_slice() {
         [account] => Ok(Arc::clone(account)),
         [] => {
-            let named = wanted.map(|wanted| format!(" with the id or name `{wanted}`")).unwrap_or_default();
+            let named = wanted.map_or_default(|wanted| format!(" with the id or name `{wanted}`"));
             Err(ServiceError::not_found_with_message(format!(
                 "there is no enabled account of a person or auditor{named}"
             ))

@@ -78,10 +78,7 @@ impl EventHeader {
         form.with_value("title", read_string(event, "info"))
             .with_value("date", read_string(event, "date"))
             .with_value("label", format_tlp_tag(tlp).trim_start_matches("tlp:"))
-            .with_value(
-                "progress",
-                event.get("analysis").map(|level| level.to_string().replace('"', "")).unwrap_or_default(),
-            )
+            .with_value("progress", event.get("analysis").map_or_default(|level| level.to_string().replace('"', "")))
             .with_value("description", description.map_or("", |report| read_string(report, "content")))
             .with_value("tags", tags.join("\n"))
     }

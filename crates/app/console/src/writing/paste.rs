@@ -188,7 +188,7 @@ fn copy_inline_indicators_to_lines(text: &str, listed: Option<&ImportedText>) ->
         return (None, BTreeSet::new());
     }
 
-    let mut known = listed.map(ImportedText::collect_lowercase_values).unwrap_or_default();
+    let mut known = listed.map_or_default(ImportedText::collect_lowercase_values);
     let known_before = known.len();
     let mut extended = String::new();
     let mut doubtful = BTreeSet::new();

@@ -223,7 +223,7 @@ pub fn run_activity_command(client: &ControlClient, command: &ActivityCommand, o
 }
 
 fn render_report(report: &ActivityReport) -> String {
-    let name = report.name.as_ref().map(|name| format!(" ({})", escape_untrusted(name))).unwrap_or_default();
+    let name = report.name.as_ref().map_or_default(|name| format!(" ({})", escape_untrusted(name)));
     let since = match report.record_begins {
         Some(begins) if begins > report.since => format!("{}, when the record begins", format_utc_time(begins)),
         _ => format_utc_time(report.since),

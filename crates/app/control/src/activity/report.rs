@@ -258,8 +258,8 @@ impl ObjectTally {
 /// Adds a merged record to its list.
 fn push_line(report: &mut ActivityReport, record: ActivityRecord) {
     let when = Occurrences { first: record.first.0, last: record.last.0, times: record.times };
-    let address = record.actor.address.map(|address| address.to_string()).unwrap_or_default();
-    let credential = record.actor.credential.map(|credential| credential.to_string()).unwrap_or_default();
+    let address = record.actor.address.map_or_default(|address| address.to_string());
+    let credential = record.actor.credential.map_or_default(|credential| credential.to_string());
 
     match record.activity {
         Activity::Use { is_refused } => {

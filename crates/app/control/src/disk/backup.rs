@@ -533,7 +533,7 @@ mod tests {
                 restore(backups.path(), None, &config.data_dir, &consortium).unwrap();
             })
             .await;
-        let folder = StateDirectory::from(&national).with_store(hub.services.store.clone());
+        let folder = StateDirectory::from(&national).with_store(hub.services.store);
         assert_eq!(folder.read_and_migrate_secret("key.pem", KEY.len()).unwrap().unwrap(), KEY);
     }
 

@@ -3,7 +3,6 @@
 //! The checks and repairs are used both by the running hub and by offline commands.
 
 pub mod backup;
-pub mod text;
 pub mod types;
 
 use std::path::Path;

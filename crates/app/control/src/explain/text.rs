@@ -73,7 +73,7 @@ fn describe_units(group: &ExplainedUnits) -> String {
         .iter()
         .map(|(label, positions)| format!("{} {}", format_position_ranges(positions), escape_untrusted(label)))
         .collect();
-    let tlp = group.units.first().map(|unit| normalise_tlp_label(&unit.tlp)).unwrap_or_default();
+    let tlp = group.units.first().map_or_default(|unit| normalise_tlp_label(&unit.tlp));
     format!("{}; {tlp}", labels.join(", "))
 }
 
@@ -84,7 +84,7 @@ fn render_reasons(decision: &ExplainedUnits) -> String {
     // The deciding rule comes first.
     let mut reasons = decision.reasons.iter();
     if let Some(rule) = reasons.next() {
-        let clause = rule.clause.as_ref().map(|clause| format!(", clause {clause}")).unwrap_or_default();
+        let clause = rule.clause.as_ref().map_or_default(|clause| format!(", clause {clause}"));
         table.add_row(["rule", &format!("{} ({}{clause}): {}", rule.id, rule.layer, rule.words)]);
         if !rule.inputs.is_empty() {
             table.add_row(["because", &format_inputs(&rule.inputs)]);

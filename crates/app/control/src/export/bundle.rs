@@ -490,7 +490,7 @@ impl<'s> HubRecordFilter<'s> {
     ///
     /// Call this in log order: a record is also included if it refers to an earlier one that was.
     fn match_and_track_record(&mut self, index: LeafIndex, leaf: &Leaf, opening: &Opening) -> Result<bool, StoreError> {
-        let audit = self.store.logs.audit_part(&self.log, index)?.map(|part| part.audit).unwrap_or_default();
+        let audit = self.store.logs.audit_part(&self.log, index)?.map_or_default(|part| part.audit);
 
         let is_included = match RecordKind::of_share(&opening.share) {
             Some(RecordKind::Release) => self.match_and_track_release(leaf, &audit),

@@ -57,7 +57,7 @@ impl LogConfirmation {
         let Some(first) = self.first_unconfirmed else {
             return vec![rule, format!("{extent} That covers every record that an audit asks about.")];
         };
-        let alternative = until.map(|until| format!(", or end the audit with `--until {until}`")).unwrap_or_default();
+        let alternative = until.map_or_default(|until| format!(", or end the audit with `--until {until}`"));
         let remedy = format!(
             "Leaf {first} still waits for {}, so an audit gives SIGNED-ONLY. Hubs that are connected confirm within two \
              minutes. Export after that{alternative}.",
@@ -134,7 +134,7 @@ impl<'l> ConfirmationSnapshot<'l> {
             first_unconfirmed,
 
             // The Member States that have yet to confirm that leaf.
-            missing: first_unconfirmed.map(|index| self.list_unconfirming_states(LeafIndex(index))).unwrap_or_default(),
+            missing: first_unconfirmed.map_or_default(|index| self.list_unconfirming_states(LeafIndex(index))),
         })
     }
 

@@ -54,7 +54,7 @@ impl BundleReadme<'_> {
                 "It holds the titles of released objects, TLP:RED ONES TOO, and no other content."
             }
         };
-        let confirmation = self.confirmation.map(LogConfirmation::explain_status).unwrap_or_default().join("\n");
+        let confirmation = self.confirmation.map_or_default(LogConfirmation::explain_status).join("\n");
 
         format!(
             "Cresset audit bundle

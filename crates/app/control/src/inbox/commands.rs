@@ -205,7 +205,7 @@ fn render_entry<'n>(entry: &InboxEntry, notes: impl IntoIterator<Item = &'n Shif
         (WorkState::InHand, _) => "in hand".to_owned(),
         (WorkState::Closed, _) => "closed".to_owned(),
     };
-    let severity = item.severity.map(|severity| format!(", {severity}")).unwrap_or_default();
+    let severity = item.severity.map_or_default(|severity| format!(", {severity}"));
 
     let mut lines = vec![format!("{}, {}{severity}, {state}", item.id, item.tlp), item.summary.clone()];
     lines.extend(item.details.iter().cloned());

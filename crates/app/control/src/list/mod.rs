@@ -325,10 +325,10 @@ impl ObjectListService {
 
             // What this hub only republished from another consortium is not its own.
             own: record.origin == self.catalog.me && !self.catalog.is_imported(&record.object.uuid)?,
-            country: origin.map(|hub| hub.country.to_string()).unwrap_or_default(),
-            domain: origin.map(|hub| hub.domain.clone()).unwrap_or_default(),
+            country: origin.map_or_default(|hub| hub.country.to_string()),
+            domain: origin.map_or_default(|hub| hub.domain.clone()),
             imported_from: self.catalog.describe_import_origin(&snapshot, record)?,
-            tlp: tlp.map(|tlp| tlp.to_string()).unwrap_or_default(),
+            tlp: tlp.map_or_default(|tlp| tlp.to_string()),
             format: short_name(&record.format).to_owned(),
             media_type: record.format.clone(),
             stored_at: record.stored.0,

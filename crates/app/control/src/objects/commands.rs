@@ -12,7 +12,7 @@ use cresset_hub::text::{escape_untrusted, format_utc_time, title_with_exercise_m
 use cresset_interop::short_name;
 
 use super::{Conversion, ObjectOverview, ObjectQuery, ObjectResponse, ObjectValue};
-use crate::log::commands::{self, describe_log_witness_status};
+use crate::log::{self, describe_log_witness_status};
 
 pub(crate) const EXAMPLES: &[&str] = &["cresset show 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e", "cresset show 5f1c2d8e -v"];
 
@@ -44,7 +44,7 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
     if let Some(file) = &arguments.proof {
         let leaf = &answer.summary.leaf;
         let index = leaf.index.ok_or(CommandError::Unsigned)?;
-        files::write(file, commands::fetch_proof(client, Some(&leaf.origin), index)?.as_bytes())?;
+        files::write(file, log::fetch_proof(client, Some(&leaf.origin), index)?.as_bytes())?;
     }
 
     // A log entry that is not signed yet (`Pending`) has no proof, which is not a sign of damage.

@@ -163,10 +163,10 @@ impl ObjectQueryService {
         ObjectSummary {
             uuid: record.object.uuid.hyphenated(),
             version: record.object.version.0,
-            origin: self.store.logs.log(&record.object.log).map(|log| log.origin).unwrap_or_default(),
-            country: owner.map(|hub| hub.country.to_string()).unwrap_or_default(),
+            origin: self.store.logs.log(&record.object.log).map_or_default(|log| log.origin),
+            country: owner.map_or_default(|hub| hub.country.to_string()),
             units: usize::try_from(record.units).unwrap_or(usize::MAX),
-            tlp: marking.map(|marking| marking.tlp.to_string()).unwrap_or_default(),
+            tlp: marking.map_or_default(|marking| marking.tlp.to_string()),
             media_type: record.format.clone(),
             stored_at: record.stored.0,
             leaf: self.logs.load_leaf_position(&record.object.log, record.object.index),

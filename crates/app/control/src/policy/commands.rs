@@ -210,7 +210,7 @@ fn print_unknown_names(client: &ControlClient, source: &PolicySourceText) {
     let request = PreviewRequest { policies: source.text().to_owned(), from: None };
 
     // The next call reports a policy that does not load, or a hub that does not answer.
-    for (rule, name) in client.call(super::names::UNKNOWN_NAMES, &request).unwrap_or_default() {
+    for (rule, name) in client.call(super::UNKNOWN_NAMES, &request).unwrap_or_default() {
         let _ = writeln!(
             io::stderr(),
             "warning: rule `{rule}` names `{name}`, which this hub does not know; is it misspelt?"
@@ -465,7 +465,7 @@ fn run_cases(
                 what: case.what.clone(),
                 passed: case.expected.is_met_by(&decision),
                 expected: case.expected.to_string(),
-                inputs: found.rule.as_ref().map(|rule| decisive_inputs(engine, &case.input, rule)).unwrap_or_default(),
+                inputs: found.rule.as_ref().map_or_default(|rule| decisive_inputs(engine, &case.input, rule)),
                 found: found.to_string(),
             });
         }

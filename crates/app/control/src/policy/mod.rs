@@ -1,7 +1,6 @@
 //! The policy in force, its history, and adopting a national bundle, with what it would recall or share.
 
 pub mod commands;
-pub(crate) mod names;
 #[cfg(test)]
 mod tests;
 pub mod text;
@@ -15,6 +14,7 @@ use cresset_api::orders::{OperatorActionLog, OperatorActionRecord, OperatorAttri
 use cresset_api::output::pluralise_count;
 use cresset_api::routes::run_blocking;
 use cresset_api::{Call, Operation, Routes, Table};
+use cresset_gateway::GatewayContext;
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::LocalLog;
 use cresset_hub::log::two_person::OperatorApproval;
@@ -25,6 +25,7 @@ use cresset_hub::publish::Publisher;
 use cresset_hub::review::Waiting;
 use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use cresset_policy::engine::ENGINE_VERSION;
+use cresset_policy::sharing::OPERATORS;
 use cresset_policy::{Engine, Layer, PolicyBundle};
 use cresset_protocol::ids::{ObjectUuid, PolicyDigest, UnixSeconds};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
@@ -32,19 +33,7 @@ use cresset_provenance::Store;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// The history of policy changes, and the engine that was active when it was read. Cached, because reading it scans the log.
-type PolicyChangeCache = (Arc<Engine>, Vec<LoggedPolicyChange>);
-
-/// Reads and changes the active policy.
-#[derive(Clone)]
-pub struct PolicyAdminService {
-    pub(super) publisher: Arc<Publisher>,
-    pub(super) store: Arc<Store>,
-    pub(super) log: Arc<LocalLog>,
-    pub(super) policy: Arc<PolicyService>,
-    pub(super) action_log: OperatorActionLog,
-    pub(super) history: Arc<Mutex<Option<PolicyChangeCache>>>,
-}
+use crate::connectors::ConnectorRegistry;
 
 /// Allows for JSON escaping.
 const ESCAPED_BUNDLE_BYTES_MAX: usize = 2 * BUNDLE_BYTES_MAX;
@@ -70,6 +59,28 @@ const PREVIEW: Operation<PreviewRequest, PreviewResponse> =
 /// Response: goes back to the national bundle before, as `POST /v1/policy` would.
 const ROLL_BACK: Operation<RollbackRequest, PolicyResponse> = Operation::post("/v1/policy/rollback");
 
+/// The prefix of recorded operator actions that change the policy.
+const ORDER: &str = "policy: ";
+
+/// Request: `{"policies": "..."}`.
+/// Response: pairs of a rule's id and a source, country or group in it that this hub does not know.
+const UNKNOWN_NAMES: Operation<PreviewRequest, Vec<(String, String)>> =
+    Operation::post("/v1/policy/unknown-names").up_to(ESCAPED_BUNDLE_BYTES_MAX).reading();
+
+/// The history of policy changes, and the engine that was active when it was read. Cached, because reading it scans the log.
+type PolicyChangeCache = (Arc<Engine>, Vec<LoggedPolicyChange>);
+
+/// Reads and changes the active policy.
+#[derive(Clone)]
+pub struct PolicyAdminService {
+    pub(super) publisher: Arc<Publisher>,
+    pub(super) store: Arc<Store>,
+    pub(super) log: Arc<LocalLog>,
+    pub(super) policy: Arc<PolicyService>,
+    pub(super) action_log: OperatorActionLog,
+    pub(super) history: Arc<Mutex<Option<PolicyChangeCache>>>,
+}
+
 pub(crate) fn routes(policies: PolicyAdminService) -> Router {
     Routes::new(policies)
         .blocking(SHOW, |policies, _, ()| policies.load_active_policy())
@@ -93,9 +104,6 @@ fn load_history(control: &PolicyAdminService, _: &Call, (): ()) -> Result<Policy
     }
     Ok(PolicyHistoryResponse { changes })
 }
-
-/// The prefix of recorded operator actions that change the policy.
-const ORDER: &str = "policy: ";
 
 impl PolicyAdminService {
     pub fn load_active_policy(&self) -> Result<PolicyResponse, ServiceError> {
@@ -244,7 +252,7 @@ fn to_approval(by: &OperatorAttribution) -> OperatorApproval {
 fn load_bundle_text(control: &PolicyAdminService, digest: &PolicyDigest) -> Result<BundleText, ServiceError> {
     let bundle = policy::load_stored_bundle(&control.store, digest)?;
     let title = bundle.as_ref().map(|it| BundleTitle { layer: it.layer, name: it.name.clone(), version: it.version });
-    let policies = bundle.map(|bundle| bundle.policies).unwrap_or_default();
+    let policies = bundle.map_or_default(|bundle| bundle.policies);
     Ok(BundleText { bundle: BundleName { digest: digest.to_string(), title }, policies })
 }
 
@@ -409,4 +417,34 @@ impl Effects {
         }
         table.render()
     }
+}
+
+#[derive(Clone)]
+pub(crate) struct KnownNames {
+    pub(crate) policies: PolicyAdminService,
+    pub(crate) context: GatewayContext,
+    pub(crate) connectors: Arc<ConnectorRegistry>,
+}
+
+pub(crate) fn name_routes(names: KnownNames) -> Router {
+    Routes::new(names).blocking(UNKNOWN_NAMES, find_unknown_names).finish()
+}
+
+/// A misspelt name in a sharing table would silently select nothing.
+fn find_unknown_names(
+    names: &KnownNames,
+    _: &Call,
+    request: PreviewRequest,
+) -> Result<Vec<(String, String)>, ServiceError> {
+    let snapshot = names.policies.log.membership.snapshot();
+    let mut known = BTreeSet::from([OPERATORS.to_owned()]);
+    known.extend(snapshot.roster.hubs().iter().map(|hub| hub.country.to_string()));
+    for group in snapshot.groups.values() {
+        known.extend([format!("group:{}", group.name), format!("group:{}", group.id)]);
+    }
+    known.extend(names.context.accounts.snapshot().all().map(|account| account.source()));
+    known.extend(names.connectors.list_statuses().iter().map(|status| format!("{}:{}", status.kind, status.name)));
+
+    let engine = national::build_dry_run_engine(&names.policies.policy, &request.policies)?;
+    Ok(engine.sharing().find_unknown_names(&known))
 }

@@ -23,7 +23,6 @@ use serde::Serialize;
 
 use super::{
     CancelPublishRequest, ConfirmWithdrawalsRequest, ConfirmWithdrawalsResponse, HeldPublishList, ReassessRequest,
-    holds,
 };
 use crate::documents::{FileOptions, ValidatedFile, ValidatedFiles};
 use crate::policy::commands;
@@ -136,7 +135,7 @@ const PROBE: &[u8] = br#"{"uuid":"00000000-0000-4000-8000-000000000000","timesta
 pub fn run_publish_command(client: &ControlClient, arguments: &PublishArguments, output: Output) -> CommandResult {
     match &arguments.command {
         Some(PublishCommand::Undo(request)) => {
-            output.print_success(&client.call(holds::UNDO, request)?, render_cancellation)
+            output.print_success(&client.call(super::UNDO, request)?, render_cancellation)
         }
         Some(PublishCommand::Confirm(request)) => {
             output.print_success(&client.call(super::CONFIRM, request)?, render_confirmed_withdrawals)
@@ -151,7 +150,7 @@ pub fn run_publish_command(client: &ControlClient, arguments: &PublishArguments,
 }
 
 pub fn list_waiting_publishes(client: &ControlClient, output: Output) -> CommandResult {
-    output.print_success(&client.call(holds::LIST, &())?, render_holds)
+    output.print_success(&client.call(super::LIST, &())?, render_holds)
 }
 
 /// The combined responses to all requests of one command.
@@ -388,7 +387,7 @@ fn render_holds(answer: &HeldPublishList) -> String {
     for hold in &answer.holds {
         let due = if hold.refused.is_some() { "NOT SENT".to_owned() } else { format_utc_time(hold.due) };
         let id = hold.id.to_string();
-        let by = hold.by.map(|uid| uid.to_string()).unwrap_or_default();
+        let by = hold.by.map_or_default(|uid| uid.to_string());
         table.add_row([
             &id,
             &due,

@@ -324,7 +324,7 @@ fn render_case(answer: &ReviewCaseResponse) -> String {
 }
 
 fn render_answered_case(answer: &AnsweredCase, text: &PublishText) -> String {
-    let reminder = match escape_untrusted(&answer.at_the_source).to_string() {
+    let reminder = match escape_untrusted(&answer.at_the_source) {
         change if change.is_empty() => {
             "This hub remembers the answer for as long as that content does not change.\n".to_owned()
         }

@@ -300,7 +300,7 @@ pub fn consent_to_roster(client: &ControlClient, arguments: &RosterConsentArgume
 
 fn render_first_approval(users: &[u32], version: u64, until: Option<u64>) -> String {
     let users = users.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let deadline = until.map(|until| format!(" before {}", format_utc_time(until))).unwrap_or_default();
+    let deadline = until.map_or_default(|until| format!(" before {}", format_utc_time(until)));
     format!(
         "Recorded: user {users} agrees to roster version {version}.\nA second user must run the same command{deadline}.\n"
     )

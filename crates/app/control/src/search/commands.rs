@@ -31,7 +31,7 @@ use super::{
     ValueSearchResult, ValueSearchResults,
 };
 use crate::list::commands::{align_columns, format_origin_and_title_cells, format_to_minute, render_heading};
-use crate::log::commands::describe_log_witness_status;
+use crate::log::describe_log_witness_status;
 
 pub(crate) const EXAMPLES: &[&str] = &[
     "cresset search 198.51.100.0/24 evil.example",
@@ -265,7 +265,7 @@ fn render_hit(hit: &ObjectSearchHit) -> String {
     let tlp = object.tlp.label().trim_start_matches("TLP:");
     let first_line = align_columns([&format_to_minute(object.stored_at), &from, tlp, &object.uuid, &title]);
 
-    let observed = object.format_observed_days().map(|days| format!(", observed {days}")).unwrap_or_default();
+    let observed = object.format_observed_days().map_or_default(|days| format!(", observed {days}"));
     format!("{first_line}  reported {}{observed}\n{}", object.format_reported_day(), render_snippet_line(hit))
 }
 
@@ -294,7 +294,7 @@ fn render_paging_hints(page: &SearchPage) -> String {
     let groups = |size: usize| {
         format!("\nHits are ranked {size} at a time, beginning with the latest matches in titles and names.\n")
     };
-    page.ranked_in_groups_of.map(groups).unwrap_or_default() + &page.next.as_deref().map(line).unwrap_or_default()
+    page.ranked_in_groups_of.map_or_default(groups) + &page.next.as_deref().map_or_default(line)
 }
 
 const INDEXING: &str =
@@ -339,8 +339,7 @@ fn render_table(found: &LookupTable) -> String {
     );
     for row in &found.values {
         let objects = format!("{}{}", row.objects, if row.more { "+" } else { "" });
-        let [first, last] =
-            [row.first_report, row.last_report].map(|time| time.map(format_to_minute).unwrap_or_default());
+        let [first, last] = [row.first_report, row.last_report].map(|time| time.map_or_default(format_to_minute));
         let benign = row.benign.as_deref().unwrap_or_default();
         let from = format_hubs_with_imports(&row.countries.join(" "), &row.imported_from);
         table.add_row([&row.value, &row.kind, &objects, &from, &first, &last, benign, &row.describe()]);
@@ -424,13 +423,9 @@ fn render_overview(values: &[ValueSearchResult]) -> String {
         let countries: BTreeSet<&str> = listed.chain(&value.reported_by).map(String::as_str).collect();
         let origins = BTreeSet::from_iter(value.objects.iter().filter_map(|found| found.imported_from.clone()));
         let countries = format_hubs_with_imports(&Vec::from_iter(countries).join(" "), &Vec::from_iter(origins));
-        let first =
-            value.objects.iter().map(|found| found.summary.stored_at).min().map(format_utc_time).unwrap_or_default();
-        let title = value
-            .objects
-            .first()
-            .map(|found| title_with_exercise_marker(&found.title, found.exercise))
-            .unwrap_or_default();
+        let first = value.objects.iter().map(|found| found.summary.stored_at).min().map_or_default(format_utc_time);
+        let title =
+            value.objects.first().map_or_default(|found| title_with_exercise_marker(&found.title, found.exercise));
         table.add_row([&value.value, &count, &countries, &first, &title]);
     }
     table.render()

@@ -43,7 +43,7 @@ fn render_peers(answer: &PeersResponse) -> String {
             &mirrored,
             &lag,
             peer.pq.name(),
-            &peer.log.map(|status| status.to_string()).unwrap_or_default(),
+            &peer.log.map_or_default(|status| status.to_string()),
             &head,
             &peer.wire_version.map_or_else(|| "unknown".to_owned(), |version| version.to_string()),
         ]);

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use cresset_cli::deadlines::{Deadline, DeadlineLevel};
 use cresset_hub::lifecycle::renewal::certificate;
 use cresset_hub::log::status::{self as log_status, SigningStatus};
-use cresset_hub::sync::evidence::MirroredLogStatus;
+use cresset_hub::sync::replicate::MirroredLogStatus;
 use cresset_protocol::ids::HubId;
 use cresset_protocol::membership::snapshot::RosterValidity;
 

@@ -1,39 +1,41 @@
-//! The status of this hub and its peers.
+//! The status and deadlines of this hub, and the status of its peers.
 
 pub mod backups;
 pub mod checks;
 pub mod commands;
 pub mod conditions;
-pub mod deadlines;
 pub mod metrics;
-pub mod token;
 pub mod types;
 pub(crate) mod warnings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use axum::Router;
 use cresset_api::{Operation, Routes};
-use cresset_cli::deadlines::Deadline;
+use cresset_cli::deadlines::{Deadline, DeadlineKind};
+use cresset_gateway::listener::ServerCertificate;
 use cresset_hub::catalog::Catalog;
 use cresset_hub::error::ServiceError;
 use cresset_hub::history::HistoryService;
 use cresset_hub::ingest::IngestService;
 use cresset_hub::jobs::FailingJob;
 use cresset_hub::lifecycle::LifecycleService;
+use cresset_hub::lifecycle::renewal::certificate::{self, CertificateValidity};
 use cresset_hub::log::{LocalLog, openings};
-use cresset_hub::membership::{HubBlockReason, MembershipSnapshot};
+use cresset_hub::membership::{HubBlockReason, MembershipSnapshot, revocation};
 use cresset_hub::missed::MissedUpdateService;
 use cresset_hub::policy::PolicyService;
 use cresset_hub::publish::Publisher;
 use cresset_hub::review::ReviewQueue;
-use cresset_hub::sync::evidence::{self, MirroredLogStatus};
+use cresset_hub::state::data_dir::DataDir;
+use cresset_hub::sync::replicate::{self, MirroredLogStatus};
 use cresset_hub::sync::{ReplicationStatus, Replicator};
 use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::membership::RosterChain;
 use cresset_protocol::membership::roster::{CustodyRequirement, HubEntry, HubStatus};
 use cresset_provenance::Store;
 use cresset_provenance::postgres::Lease;
@@ -48,13 +50,33 @@ use crate::connectors::{ConnectorRegistry, TimestampStatus};
 use crate::contacts::ContactService;
 use crate::disk::StoreMaintenance;
 use crate::limits::COUNTED_MAX;
-use crate::publish::holds::HeldPublishService;
+use crate::publish::HeldPublishService;
 use crate::quarantine::list_quarantined_hubs;
 use crate::review::ReviewService;
 use crate::withdrawals::WithdrawalService;
 
 /// How many of the objects that wait for one hub are named.
 const QUEUED_NAMED_MAX: usize = 5;
+
+/// Response: the hub's own state, with its delivery `targets` and warnings for people. `clock_unconfirmed_s` is how far
+/// the clock is ahead of the confirmed time. `gate` begins with `failing` from a failed signature until the next signed
+/// checkpoint. `last_backup` is the time of the last good backup, and `listening` has the addresses bound for other
+/// hubs and the metrics. `quarantines` has `country`, `domain`, `since` and `by`. `lower_bounds` names those of
+/// `objects`, `outbox`, `holds` and `deferred` whose count has stopped at 10,000. `deadlines` has `kind`, `subject`,
+/// `at`, `warn_from` and, for a failing issuing service, `cause`. `failing_jobs` has the `name`, `reason`, `cause` and
+/// `failing_s` of each background job whose last step failed. `queued` has the `count` of objects that wait for each
+/// hub, and up to five `objects`. `missed` has the same for updates that a hub is owed, with its `country`, `domain`
+/// and the `state` `waiting` or `sending`.
+pub const STATUS: Operation<(), StatusResponse> = Operation::get("/v1/status");
+
+/// Response: every other hub: standing, connection, mirrored size, lag, whether its log grows, is stale or frozen;
+/// where known, `last_dial` (`address`, `time`, `failure`), `carrier`, `away_since`, `quarantined_since` and
+/// `clock_offset_s`. `clock_warning` says whose clock is wrong.
+pub const PEERS: Operation<(), PeersResponse> = Operation::get("/v1/peers");
+
+/// Response: starts the parser process once: its `fault`, if any, and the protections that are `missing` (`Landlock`,
+/// `seccomp`).
+pub const PARSER: Operation<(), types::ParserResponse> = Operation::get("/v1/parser");
 
 /// Reports the status of this hub and its peers.
 #[derive(Clone)]
@@ -84,7 +106,7 @@ pub struct StatusService {
     pub block_lists: Arc<BlockListMonitor>,
     pub transfers: Arc<TransferMonitor>,
     pub csaf_key: Arc<CsafKeyMonitor>,
-    pub https_certificates: Arc<deadlines::HttpsCertificates>,
+    pub https_certificates: Arc<HttpsCertificates>,
     pub(super) started: UnixSeconds,
     pub(super) disk: StoreMaintenance,
     pub(super) reviews: ReviewService,
@@ -92,26 +114,6 @@ pub struct StatusService {
     pub(super) holds: HeldPublishService,
     pub(super) withdrawals: WithdrawalService,
 }
-
-/// Response: the hub's own state, with its delivery `targets` and warnings for people. `clock_unconfirmed_s` is how far
-/// the clock is ahead of the confirmed time. `gate` begins with `failing` from a failed signature until the next signed
-/// checkpoint. `last_backup` is the time of the last good backup, and `listening` has the addresses bound for other
-/// hubs and the metrics. `quarantines` has `country`, `domain`, `since` and `by`. `lower_bounds` names those of
-/// `objects`, `outbox`, `holds` and `deferred` whose count has stopped at 10,000. `deadlines` has `kind`, `subject`,
-/// `at`, `warn_from` and, for a failing issuing service, `cause`. `failing_jobs` has the `name`, `reason`, `cause` and
-/// `failing_s` of each background job whose last step failed. `queued` has the `count` of objects that wait for each
-/// hub, and up to five `objects`. `missed` has the same for updates that a hub is owed, with its `country`, `domain`
-/// and the `state` `waiting` or `sending`.
-pub const STATUS: Operation<(), StatusResponse> = Operation::get("/v1/status");
-
-/// Response: every other hub: standing, connection, mirrored size, lag, whether its log grows, is stale or frozen;
-/// where known, `last_dial` (`address`, `time`, `failure`), `carrier`, `away_since`, `quarantined_since` and
-/// `clock_offset_s`. `clock_warning` says whose clock is wrong.
-pub const PEERS: Operation<(), PeersResponse> = Operation::get("/v1/peers");
-
-/// Response: starts the parser process once: its `fault`, if any, and the protections that are `missing` (`Landlock`,
-/// `seccomp`).
-pub const PARSER: Operation<(), types::ParserResponse> = Operation::get("/v1/parser");
 
 pub(crate) fn routes(status: StatusService) -> Router {
     Routes::new(status)
@@ -204,13 +206,13 @@ impl StatusService {
             Ok(Some(checkpoint)) => (checkpoint.head.size.0.saturating_sub(mirrored), Some(checkpoint.timestamp)),
             _ => (0, None),
         };
-        let log_status = Some(evidence::mirrored_log_status(&self.log, &log.id, head_time));
+        let log_status = Some(replicate::mirrored_log_status(&self.log, &log.id, head_time));
         MirrorProgress { mirrored, lag, head_time, log_status }
     }
 
     /// The dates by which somebody must act, earliest first. Every warning about an expiry comes from this list.
     pub fn collect_deadlines(&self) -> Vec<Deadline> {
-        let mut all = deadlines::collect_current_deadlines(&self.lifecycle);
+        let mut all = collect_current_deadlines(&self.lifecycle);
         all.extend(self.https_certificates.list_expiry_deadlines());
         all.extend(self.transfers.find_key_deadline());
         all.extend(self.csaf_key.find_deadline());
@@ -368,6 +370,72 @@ impl Absences {
         }
         Some(*absences.entry(hub).or_insert_with(start))
     }
+}
+
+/// The deadlines in the roster and the data directory. Those of other members are left to them and the officers.
+pub fn collect_stored_deadlines(home: &DataDir, chain: &RosterChain, me: &HubId, now: UnixSeconds) -> Vec<Deadline> {
+    let roster = chain.effective();
+    let own = roster.hub(me);
+    let mut all = vec![Deadline::from_roster(roster.body())];
+    all.extend(own.into_iter().flat_map(Deadline::list_for_hub));
+    all.extend(Deadline::list_for_listed_keys(chain, me));
+    all.extend(revocation::next_update_time(home, now).map(|at| Deadline::new(DeadlineKind::RevocationList, "", at)));
+
+    let Ok(files) = home.load_certificates() else { return all };
+    // After a replacement of the root, the hub's file has the old certificates until its next renewal.
+    let replaced = chain.ca_certificates().filter(|current| current.root != files.root);
+    let root = replaced.map_or(&files.root, |current| &current.root);
+    let issuing = replaced.map(|current| &current.issuing).or(files.chain.get(1));
+
+    let domain = own.map_or("this hub", |hub| hub.domain.as_str());
+    all.extend(
+        files.chain.first().and_then(|leaf| parse_certificate_deadline(DeadlineKind::Certificate, domain, leaf)),
+    );
+    all.extend(issuing.and_then(|issuing| parse_certificate_deadline(DeadlineKind::IssuingCa, "", issuing)));
+    all.extend(parse_certificate_deadline(DeadlineKind::Root, "", root));
+    all
+}
+
+/// The expiry of a DER certificate; `None` if it is invalid.
+pub fn parse_certificate_deadline(kind: DeadlineKind, subject: &str, der: &[u8]) -> Option<Deadline> {
+    CertificateValidity::from_der(der)
+        .map(|life| Deadline::new(kind, subject, life.until).limit_warnings_by_certificate_lifetime(life.from))
+}
+
+/// The certificates that the HTTPS listeners present; `None` for a listener without TLS.
+#[derive(Debug, Default)]
+pub struct HttpsCertificates {
+    /// That of the HTTPS API.
+    pub national: OnceLock<Option<Arc<ServerCertificate>>>,
+    pub console: OnceLock<Option<Arc<ServerCertificate>>>,
+}
+
+impl HttpsCertificates {
+    fn list_expiry_deadlines(&self) -> Vec<Deadline> {
+        let mut all = Vec::new();
+        for (section, presented) in [("[national]", &self.national), ("[console]", &self.console)] {
+            if let Some(Some(certificate)) = presented.get() {
+                all.extend(parse_certificate_deadline(DeadlineKind::HttpsCertificate, section, &certificate.leaf()));
+            }
+        }
+        all
+    }
+}
+
+/// The stored deadlines, corrected by what only the running hub knows.
+fn collect_current_deadlines(lifecycle: &LifecycleService) -> Vec<Deadline> {
+    let log = &lifecycle.log;
+    let mut all = collect_stored_deadlines(&log.data_dir, &log.membership.chain(), &log.me, log.now());
+    // The hub keeps its old certificate if it cannot use the one on disk.
+    let in_use = certificate::expiry_time(lifecycle);
+    if let Some(own) = all.iter_mut().find(|one| one.kind == DeadlineKind::Certificate && one.at != in_use.0) {
+        *own = Deadline::new(own.kind, &own.subject, in_use);
+    }
+    if let Some(poll) = lifecycle.renewal.last_issuer_poll_result().filter(|poll| poll.error.is_some()) {
+        let deadline = Deadline::new(DeadlineKind::IssuingService, &poll.address, in_use);
+        all.push(Deadline { cause: poll.error, ..deadline });
+    }
+    all
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use cresset_hub::jobs::FailingJob;
 use cresset_hub::log::status::SigningStatus;
 use cresset_hub::missed::MissedUpdates;
 use cresset_hub::publish::queued::QueuedRecipient;
-use cresset_hub::sync::evidence::MirroredLogStatus;
+use cresset_hub::sync::replicate::MirroredLogStatus;
 use cresset_hub::text::escape_untrusted;
 use cresset_protocol::membership::roster::PqCustody;
 use cresset_transfer::{TransferService, TransferStatus};
@@ -297,13 +297,13 @@ impl From<PqCustody> for PqKeyStorage {
 
 /// [`MirroredLogStatus`] as its text; empty for a hub without a log.
 mod log_status {
-    use cresset_hub::sync::evidence::MirroredLogStatus;
+    use cresset_hub::sync::replicate::MirroredLogStatus;
     use cresset_protocol::ids::TreeSize;
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
 
     pub(crate) fn serialize<S: Serializer>(status: &Option<MirroredLogStatus>, output: S) -> Result<S::Ok, S::Error> {
-        output.serialize_str(&status.map(|status| status.to_string()).unwrap_or_default())
+        output.serialize_str(&status.map_or_default(|status| status.to_string()))
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Option<MirroredLogStatus>, D::Error> {
@@ -338,7 +338,7 @@ impl AccountMonitor {
         let accounts = self.0.lock().upgrade()?.snapshot();
         let mut lacking = accounts.all().filter(|account| account.needs_assets());
         let named = lacking.by_ref().take(ACCOUNTS_NAMED_MAX);
-        let mut names = Vec::from_iter(named.map(|account| escape_untrusted(&account.name).to_string()));
+        let mut names = Vec::from_iter(named.map(|account| escape_untrusted(&account.name)));
         names.extend(lacking.next().map(|_| "and others".to_owned()));
         if names.is_empty() {
             return None;
@@ -360,7 +360,7 @@ impl BlockListMonitor {
     }
 
     pub fn waiting_sources(&self) -> Vec<SourceStatus> {
-        self.0.lock().upgrade().map(|lists| lists.waiting_sources()).unwrap_or_default()
+        self.0.lock().upgrade().map_or_default(|lists| lists.waiting_sources())
     }
 
     pub(crate) fn list_growth_warnings(&self) -> Vec<String> {
@@ -403,7 +403,7 @@ impl TransferMonitor {
 
     /// The current status of the transfers.
     pub fn status(&self) -> TransferStatus {
-        self.service().map(|transfers| transfers.collect_status()).unwrap_or_default()
+        self.service().map_or_default(|transfers| transfers.collect_status())
     }
 
     pub(crate) fn service(&self) -> Option<Arc<TransferService>> {

@@ -10,7 +10,7 @@ use cresset_hub::lifecycle::renewal::certificate;
 use cresset_hub::log::halt::RAISE_WIRE_VERSION;
 use cresset_hub::membership::MembershipSnapshot;
 use cresset_hub::missed::MissedUpdates;
-use cresset_hub::sync::evidence::{self, MirroredLogStatus};
+use cresset_hub::sync::replicate::{self, MirroredLogStatus};
 use cresset_network::transport::SUPPORTED_VERSIONS;
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::ids::UnixSeconds;
@@ -145,7 +145,9 @@ impl StatusService {
     /// Warns if a hub's log is frozen because it has forked.
     fn describe_frozen_log(&self, hub: &HubEntry) -> Option<String> {
         let log = hub.current_log()?;
-        let MirroredLogStatus::Frozen(_) = evidence::mirrored_log_status(&self.log, &log.id, None) else { return None };
+        let MirroredLogStatus::Frozen(_) = replicate::mirrored_log_status(&self.log, &log.id, None) else {
+            return None;
+        };
         let origin = &log.origin;
         Some(format!("{origin} signed two histories and is frozen; `cresset audit evidence` has the proof"))
     }

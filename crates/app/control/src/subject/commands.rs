@@ -455,7 +455,7 @@ fn describe_republication(object: &ErasedObject) -> Option<String> {
 }
 
 fn describe_item(item: &SubjectDataItem) -> String {
-    let object = item.object.as_ref().map(|uuid| format!(" on {uuid}")).unwrap_or_default();
+    let object = item.object.as_ref().map_or_default(|uuid| format!(" on {uuid}"));
     format!("{} {}{object}", item.kind, escape_untrusted(&item.id))
 }
 

@@ -267,7 +267,7 @@ fn describe_copy(copy: &CopyStatus) -> String {
 }
 
 fn format_copy_detail(copy: &CopyStatus) -> String {
-    let at = copy.destruction.map(format_utc_time).unwrap_or_default();
+    let at = copy.destruction.map_or_default(format_utc_time);
     match copy.state {
         CopyState::Destroyed => at,
         CopyState::Scheduled => format!("not served; to be destroyed {at}"),

@@ -87,10 +87,8 @@ fn format_import_result(
     ReferenceImportResponse { catalogue, complete, added, removed }: &ReferenceImportResponse,
 ) -> String {
     let what = if *complete { "Loaded" } else { "Merged the file into" };
-    let version = catalogue
-        .version
-        .as_deref()
-        .map_or_default(|version| format!(", version {}", escape_untrusted(version)));
+    let version =
+        catalogue.version.as_deref().map_or_default(|version| format!(", version {}", escape_untrusted(version)));
     format!("{what} {}{version}: {} entries, {added} new, {removed} removed.\n", catalogue.name, catalogue.entries)
 }
 

@@ -349,8 +349,7 @@ impl<'c> Cooccurrences<'c> {
 
     /// Counts an object's topics other than the subject. Returns the names of those that stand for the subject.
     fn tally_topics_and_extract_subject_names(&mut self, contents: &ObjectContents) -> Vec<String> {
-        let subject_spellings =
-            self.topic.as_ref().map_or_default(|topic| self.catalogue.list_spellings(topic));
+        let subject_spellings = self.topic.as_ref().map_or_default(|topic| self.catalogue.list_spellings(topic));
 
         let mut subject_names = Vec::new();
         let mut other_topics = Vec::new();

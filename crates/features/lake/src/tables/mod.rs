@@ -271,9 +271,7 @@ impl ColumnValues {
                 let texts: Vec<_> = self.texts.iter().map(|range| all_text.slice(range.start, range.len())).collect();
                 column.typed::<ByteArrayType>().write_batch(&texts, levels, None)
             }
-            Integer | Time => {
-                column.typed::<Int64Type>().write_batch(&self.numbers, levels, None)
-            }
+            Integer | Time => column.typed::<Int64Type>().write_batch(&self.numbers, levels, None),
             Flag => column.typed::<BoolType>().write_batch(&self.flags, levels, None),
         }
     }
@@ -287,8 +285,7 @@ fn create_writer(table: Table) -> Result<Writer> {
 
     let mut fields = String::new();
     for (name, kind) in table.columns() {
-        properties =
-            properties.set_column_dictionary_enabled(name.into(), !matches!(kind, Text | Flag));
+        properties = properties.set_column_dictionary_enabled(name.into(), !matches!(kind, Text | Flag));
         fields += &match kind {
             Text | Word => format!("OPTIONAL BINARY {name} (STRING);"),
             Integer => format!("OPTIONAL INT64 {name};"),

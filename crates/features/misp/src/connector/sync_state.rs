@@ -376,7 +376,11 @@ cresset_hub::states! {
     /// The result of syncing one event.
     #[derive(Default, Encode, Decode)]
     #[cbor(index_only)]
-    Waiting = "waiting",
+    SyncOutcome {
+        /// Listed by the server, and not processed yet.
+        #[default]
+        #[n(0)]
+        Waiting = "waiting",
         /// This hub published the event.
         #[n(1)]
         Published = "published",
@@ -525,9 +529,7 @@ mod tests {
         let one = ObjectUuid([1; 16]);
         let two = ObjectUuid([2; 16]);
         let long = "ü".repeat(DETAIL_BYTES_MAX);
-        state
-            .record_outcomes(vec![(one, entry(Refused, &long)), (two, entry(Waiting, ""))])
-            .unwrap();
+        state.record_outcomes(vec![(one, entry(Refused, &long)), (two, entry(Waiting, ""))]).unwrap();
         state.set_cursor(PullCursor { etag: Some("x".into()), basis: "y".into(), proposals_since: Some(5) }).unwrap();
         assert_eq!((state.take_changed_outcomes().len(), state.take_changed_outcomes().len()), (2, 0));
 

@@ -230,9 +230,8 @@ impl Schema for AlertSchema {
         let mut keys = keys(field);
         match (keys.next().unwrap_or_default(), keys.next()) {
             ("id" | "about" | "unit" | "related" | "warns_of", None) => word | FieldRoles::REFERENCE,
-            ("version" | "about_version" | "tlp" | "exercise" | "kind" | "severity" |
-"cleared" | "sectors" | "countries" | "acknowledge_by" | "deadline" | "at",
-None) => word,
+            ("version" | "about_version" | "tlp" | "exercise" | "kind" | "severity" | "cleared", None)
+            | ("sectors" | "countries" | "acknowledge_by" | "deadline" | "at", None) => word,
             ("title", None) => FieldRoles::TITLE | FieldRoles::FREE_TEXT,
             ("description" | "note" | "text", None) => FieldRoles::FREE_TEXT | FieldRoles::PROSE | FieldRoles::COMMENT,
             ("aware_at", None) => FieldRoles::TIME | FieldRoles::FIRST_SEEN,

@@ -367,8 +367,7 @@ fn parse_advisory(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let mut warnings = Vec::new();
 
     // All parts refer to the metadata and the product tree, so a label there applies to the whole advisory.
-    let distribution =
-        document.get("document").map_or_default(|head| labels::read_distribution(head, &mut warnings));
+    let distribution = document.get("document").map_or_default(|head| labels::read_distribution(head, &mut warnings));
     let handling = add_labels_from_texts(document, &distribution, "advisory", &mut warnings);
     let marking = handling.to_marking()?;
 

@@ -335,8 +335,7 @@ impl MarkedFile {
     fn resolve_rule_part_handling(&mut self, text: &str) {
         // `inherited` gathers restrictions from comments. One at the end of the file applies to all rules without a
         // label of their own.
-        let footer =
-            self.parts.last().map_or_default(|last| find_signs_in_range(text, last.body.end..last.range.end));
+        let footer = self.parts.last().map_or_default(|last| find_signs_in_range(text, last.body.end..last.range.end));
         let mut inherited = handling_from_signs("file", &mut self.warnings, keep_only_restrictions(footer));
 
         for part in &self.parts {

@@ -96,8 +96,8 @@ fn find_signs_in_cell(text: &str, is_in_list: bool) -> RestrictionSigns {
 
 /// The restriction hints in a field, by its name and its value.
 pub fn in_field(name: &str, value: &str) -> RestrictionSigns {
-    let by_name = field_kind(name)
-        .map_or_default(|kind| find_signs_in_value(kind, &normalise_accents_and_lookalikes(value)));
+    let by_name =
+        field_kind(name).map_or_default(|kind| find_signs_in_value(kind, &normalise_accents_and_lookalikes(value)));
     by_name.and(find_signs_in_flag(name, value)).and(in_text(value))
 }
 

@@ -77,7 +77,10 @@ fn error_pages_are_no_editions() {
 
 #[test]
 fn a_list_without_entries_is_an_empty_edition_and_an_error_message_is_none() {
-    let options = ListOptions { feed: Some(FeedOptions::parse("c2", None).unwrap().with_earlier_columns(Vec::new())), ..ListOptions::default() };
+    let options = ListOptions {
+        feed: Some(FeedOptions::parse("c2", None).unwrap().with_earlier_columns(Vec::new())),
+        ..ListOptions::default()
+    };
     let formats = Formats::default();
     for (text, values) in [
         ("ip,count\n", Some(0)),

@@ -303,7 +303,7 @@ fn render_account_change(confirmation: &str, answer: &AccountList) -> String {
     let Some(account) = answer.accounts.first() else { return String::new() };
     let mut text = format!("Account {} ({}) {confirmation}.\n", account.id, escape_untrusted(&account.name));
     if let Some(key) = &answer.key {
-        let end = account.keys_end.last().map(|end| format_utc_time(*end)).unwrap_or_default();
+        let end = account.keys_end.last().map_or_default(|end| format_utc_time(*end));
         text.push_str(&format!(
             "\n  {key}\n\nThis key is valid until {end}. It is shown once: the hub stores only its hash.\n"
         ));
@@ -354,7 +354,7 @@ fn render_accounts(answer: &AccountList) -> String {
         Table::with_heading(0, &["account", "name", "organisation", "kind", "keys expire", "last use", "rights"]);
     for account in &answer.accounts {
         let kind = format_account_kind(account.kind);
-        let end = account.keys_end.iter().max().map(|end| format_utc_time(*end)).unwrap_or_default();
+        let end = account.keys_end.iter().max().map_or_default(|end| format_utc_time(*end));
         let end = account.disabled.map_or(end, |since| format!("disabled {}", format_utc_time(since)));
         let used = account.last_use.as_ref().map_or_else(|| "-".to_owned(), format_last_use);
         table.add_row([
@@ -409,11 +409,11 @@ fn format_rights(account: &AccountSummary) -> String {
     let administers = if account.administers { "; administers" } else { "" };
     let alerts = if account.alerts { "; alerts" } else { "" };
     let assistant = if account.assistant { "; assistant" } else { "" };
-    let assets = account.assets.map(|count| format!("; {}", pluralise_count(count, "asset"))).unwrap_or_default();
+    let assets = account.assets.map_or_default(|count| format!("; {}", pluralise_count(count, "asset")));
     let times = if account.arrival_times && !writes.is_empty() { "; arrival times" } else { "" };
     let stix = if account.stix_version == Some(StixVersion::V21) { "; STIX 2.1" } else { "" };
-    let language = account.language.as_ref().map(|tag| format!("; language {tag}")).unwrap_or_default();
-    let zone = account.time_zone.as_ref().map(|zone| format!("; {zone}")).unwrap_or_default();
+    let language = account.language.as_ref().map_or_default(|tag| format!("; language {tag}"));
+    let zone = account.time_zone.as_ref().map_or_default(|zone| format!("; {zone}"));
 
     format!("{tlp}{groups}{writes}{alerts}{administers}{assistant}{assets}{times}{stix}{language}{zone}")
 }

@@ -289,11 +289,7 @@ impl RecordCollector {
         let keys = Vec::from_iter(self.metadata.iter().map(|(key, _)| key));
         let lists = keys.chunk_by(|a, b| a == b).filter(|texts| texts.len() >= UNREAD_LIST_TEXTS_MIN);
         let describe = |texts: &[&String]| {
-            Some(format!(
-                "`{}` ({})",
-                escape_for_display(&sanitise_and_shorten_name(texts.first()?)),
-                texts.len()
-            ))
+            Some(format!("`{}` ({})", escape_for_display(&sanitise_and_shorten_name(texts.first()?)), texts.len()))
         };
         let named = Vec::from_iter(lists.take(NAMED_LISTS_MAX).filter_map(describe));
         (!named.is_empty()).then(|| format!("lists in the JSON that are not shared: {}", named.join(", ")))

@@ -9,6 +9,7 @@ use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::units::Units;
 use serde_json::{Value, json};
 
+use super::conform;
 use super::conform::normalise_tag_list;
 use super::fields::{
     DELETABLE, DELETED, Fields, Numbering, TITLE_MISSING, derive_v8_uuid, json_objects_mut, members, members_mut,
@@ -16,7 +17,6 @@ use super::fields::{
     to_fields, uuid_at, uuid_of,
 };
 use super::markings::{ElementLabels, EventLabels};
-use super::{conform, fields};
 use crate::formats::format::RebuildError;
 use crate::formats::misp::Distribution;
 use crate::formats::misp::portions::CONTENT;
