@@ -10,14 +10,13 @@ use cresset_hub::subject::GatewayData;
 use cresset_misp::MispGateway;
 
 use crate::quarantine::{self, QuarantineOrders};
-use crate::roster::{self, consent};
 use crate::search;
 use crate::search::listing::{self, BlockListExplainer};
 use crate::subject::{self, SubjectRequests};
 use crate::{
     ControlServices, accounts, activity, benign, contacts, contributions, disk, explain, export, history, impact,
-    leaving, legal_holds, list, log, objects, orders, plans, policy, publish, recovery, renewal, review, sites, status,
-    withdrawals,
+    leaving, legal_holds, list, log, objects, orders, plans, policy, publish, recovery, renewal, review, roster, sites,
+    status, withdrawals,
 };
 
 impl ControlServices {
@@ -46,8 +45,8 @@ impl ControlServices {
             .merge(accounts::routes(admin))
             .merge(activity::routes(context.clone(), self.logs.clone()))
             .merge(benign::routes(self.benign.clone()))
-            .merge(consent::routes(self.logs.clone()))
-            .merge(consent::switch_routes(services.lifecycle.clone()))
+            .merge(roster::consent_routes(self.logs.clone()))
+            .merge(roster::switch_routes(services.lifecycle.clone()))
             .merge(contacts::routes(self.contacts.clone()))
             .merge(contributions::routes(self.submissions.clone(), context.accounts.clone()))
             .merge(disk::routes(self.disk.clone()))

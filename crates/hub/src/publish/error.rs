@@ -279,19 +279,16 @@ impl PublishError {
     pub const fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::Halted(
-                ReleaseHaltReason::Stopped(_)
-                    | ReleaseHaltReason::SuspendedByQuorum
-                    | ReleaseHaltReason::SuspendedTemporarily(_)
-                    | ReleaseHaltReason::SwitchUnconfirmed
-                    | ReleaseHaltReason::OldWireVersion(_)
-            ) | Self::RosterChanged
+            Self::Halted(ReleaseHaltReason::Stopped(_) | ReleaseHaltReason::SuspendedByQuorum | ReleaseHaltReason::SuspendedTemporarily(_))
+                | Self::Halted(ReleaseHaltReason::SwitchUnconfirmed | ReleaseHaltReason::OldWireVersion(_))
+                | Self::RosterChanged
                 | Self::PolicyChanged
                 | Self::Policy(_)
                 | Self::WriterStuck
                 | Self::Store(_)
                 | Self::Audience(_)
                 | Self::Randomness(_)
+                // The disk was full, or the bytes could not be read.
                 | Self::Encrypt(EncryptError::Stream(_) | EncryptError::Randomness(_))
         )
     }

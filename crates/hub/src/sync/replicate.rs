@@ -457,7 +457,7 @@ pub enum MirroredLogStatus {
     Closed,
 }
 
-pub(crate) fn restore_frozen_logs(local: &LocalLog, engine: &mut SyncEngine) -> Result<(), StoreError> {
+fn restore_frozen_logs(local: &LocalLog, engine: &mut SyncEngine) -> Result<(), StoreError> {
     for (_, _, bytes) in local.store.logs.all_evidence()? {
         let Ok(share) = codec::decode::<EvidenceShare>(&bytes, SHARE_BYTES_MAX) else { continue };
         engine.resume_frozen(&share);
@@ -504,7 +504,7 @@ impl std::fmt::Display for MirroredLogStatus {
 }
 
 /// Writes the EVIDENCE leaf, once.
-pub(crate) fn append_evidence_leaf(local: &LocalLog, share: &EvidenceShare) {
+fn append_evidence_leaf(local: &LocalLog, share: &EvidenceShare) {
     let key = PublishKey(domain::LOG.digest(&[b"evidence", &codec::encode(share)]));
     match local.leaf_maker(true).build_public_leaf(&PublicShare::Evidence(Box::new(share.clone())), Binding([0; 32])) {
         Ok(leaf) => {

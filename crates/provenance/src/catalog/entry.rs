@@ -536,11 +536,7 @@ impl Catalog {
     }
 
     /// Keeps the records that have a term from each group, or whose terms are lost.
-    pub(in crate::catalog) fn filter_by_terms(
-        &self,
-        records: Vec<ObjectRecord>,
-        groups: &[&[Term]],
-    ) -> Result<Vec<ObjectRecord>> {
+    pub(super) fn filter_by_terms(&self, records: Vec<ObjectRecord>, groups: &[&[Term]]) -> Result<Vec<ObjectRecord>> {
         if groups.is_empty() {
             return Ok(records);
         }
@@ -587,7 +583,7 @@ impl Catalog {
     }
 
     /// Whether a version was modified at or after a time, or its terms are lost.
-    pub(in crate::catalog) fn may_be_modified_since(&self, record: &ObjectRecord, time: u64) -> Result<bool> {
+    pub(super) fn may_be_modified_since(&self, record: &ObjectRecord, time: u64) -> Result<bool> {
         if record.object.version.0 >= time {
             return Ok(true);
         }

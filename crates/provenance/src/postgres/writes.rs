@@ -27,7 +27,7 @@ pub(crate) struct PostgresBatch {
 
 #[derive(Default)]
 pub(super) struct FamilyWrites {
-    pub(super) ranges: Vec<(Vec<u8>, Vec<u8>)>,
+    ranges: Vec<(Vec<u8>, Vec<u8>)>,
     /// `None` deletes.
     pub(super) rows: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cresset_api::caller::Caller;
 use cresset_console::Console;
-use cresset_control::status::{checks, conditions};
+use cresset_control::status::{conditions, token};
 use cresset_gateway::HubFeature;
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::listener::Listener;
@@ -102,7 +102,7 @@ impl ServerTasks {
         );
         let job = context.hub.create_job("unsaved revocations");
         self.spawn_until_stopped(context.accounts.clone().retry_unsaved_revocations(job).boxed());
-        self.spawn_until_stopped(checks::probe_token_periodically(node.control.status.clone()).boxed());
+        self.spawn_until_stopped(token::probe_token_periodically(node.control.status.clone()).boxed());
         self.spawn_until_stopped(conditions::log_warnings_periodically(node.control.status.clone()).boxed());
     }
 

@@ -333,11 +333,11 @@ fn keep_first_of_each_kind(items: &mut Vec<WorkItem>) {
 
 /// What the count needs of an open item. It has no content.
 #[derive(Clone)]
-pub(super) struct OpenItem {
+struct OpenItem {
     id: String,
-    pub(super) kind: WorkKind,
-    pub(super) deadline: Option<u64>,
-    pub(super) unread: Option<UnreadPage>,
+    kind: WorkKind,
+    deadline: Option<u64>,
+    unread: Option<UnreadPage>,
 }
 
 /// News that count as read once their page has been shown.
@@ -347,7 +347,7 @@ pub struct UnreadPage {
     pub(super) revision: u64,
     pub(super) path: String,
     /// Whether its page hides the news until the person opens TLP:RED. A message's page does not: following its link is the request.
-    pub(super) is_closed: bool,
+    is_closed: bool,
 }
 
 #[derive(Clone)]
@@ -360,8 +360,8 @@ struct Tally {
 }
 
 /// A source with its tallies.
-pub(super) struct TalliedSource {
-    pub(super) source: Arc<dyn WorkSource>,
+struct TalliedSource {
+    source: Arc<dyn WorkSource>,
     version: Mutex<Option<(Instant, u64)>>,
     tallies: Mutex<HashMap<AccountId, Tally>>,
 }
@@ -379,12 +379,12 @@ impl From<&WorkItem> for OpenItem {
 }
 
 impl TalliedSource {
-    pub(super) fn new(source: Arc<dyn WorkSource>) -> Self {
+    fn new(source: Arc<dyn WorkSource>) -> Self {
         Self { source, version: Mutex::default(), tallies: Mutex::default() }
     }
 
     /// The principal's open items. Calls `find` for each item that may have changed, or `list` if the source cannot name them.
-    pub(super) fn get_or_update(
+    fn get_or_update(
         &self,
         principal: &Principal,
         list: impl FnOnce() -> Result<Vec<WorkItem>, ServiceError>,
@@ -418,12 +418,12 @@ impl TalliedSource {
         Ok(items)
     }
 
-    pub(super) fn forget_account(&self, account: &AccountId) {
+    fn forget_account(&self, account: &AccountId) {
         self.tallies.lock().remove(account);
     }
 
     /// Makes the next count ask the source whether it has changed.
-    pub(super) fn forget_version(&self) {
+    fn forget_version(&self) {
         *self.version.lock() = None;
     }
 

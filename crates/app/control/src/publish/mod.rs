@@ -45,7 +45,7 @@ pub(crate) const LIST: Operation<(), HeldPublishList> = Operation::get("/v1/hold
 
 /// Request: `{"id": 7, "reason": "..."}`.
 /// Response: cancels a publish in its hold window.
-pub(crate) const UNDO: Operation<CancelPublishRequest, HoldResponse> = Operation::post("/v1/holds/undo");
+const UNDO: Operation<CancelPublishRequest, HoldResponse> = Operation::post("/v1/holds/undo");
 
 /// Maximum number of objects listed in the record of an operator action.
 const OBJECTS_NAMED: usize = 3;

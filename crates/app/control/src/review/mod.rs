@@ -1,6 +1,6 @@
 //! `cresset review`: the review queue.
 
-pub(crate) mod answer;
+mod answer;
 pub mod cases;
 
 use std::path::PathBuf;

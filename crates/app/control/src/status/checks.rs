@@ -1,20 +1,14 @@
-//! Judges deadlines, connections, clocks, deliveries and the token, for `status`, `peer list`, `doctor`, the service log and the
-//! console. The token is tried at intervals, because an idle hub would notice neither its failure nor its return.
-
-use std::time::Duration;
+//! Judges deadlines, connections, clocks and deliveries, for `status`, `peer list`, `doctor`, the service log and the console.
 
 use cresset_api::output::pluralise_count;
 use cresset_cli::deadlines::{Deadline, DeadlineLevel};
 use cresset_hub::publish::queued::{self, QueueReason};
-use cresset_hub::state::data_dir::wrapping_key_name;
 use cresset_hub::text::{format_time_span, format_utc_time};
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
-
-use super::StatusService;
-use super::types::{PeerConnectionState, PeerResponse, PeerStatus, QueuedObjects};
-
 pub use cresset_token::{TokenCheck as Finding, TokenCheckStatus as Verdict};
+
+use super::types::{PeerConnectionState, PeerResponse, PeerStatus, QueuedObjects};
 
 /// Clocks that differ by no more than this agree. It is well below the skew at which hubs reject each other's statements.
 const CLOCK_TOLERANCE_S: u64 = 60;
@@ -22,10 +16,6 @@ const CLOCK_CHECK: &str = "clock";
 /// The remedy for a wrong local clock.
 pub const SET_CLOCK: &str = "set the clock of this machine, and synchronise it with NTP";
 const CALL: &str = "if it lasts, call that hub (`cresset peer contacts`)";
-
-const PERIOD: Duration = Duration::from_secs(10);
-/// A module in the hub's own process can hang for ever.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// A finding with its remedy; `None` if all is well.
 pub(super) fn format_warning(finding: &Finding) -> Option<String> {
@@ -68,7 +58,7 @@ pub(super) fn describe_disconnected_peer(peer: &PeerResponse) -> Option<String> 
     }
 
     let cause = describe_connection_problem(peer)?;
-    let since = peer.away_since.map_or_default(|since| format!("; away since {}", format_utc_time(since)));
+    let since = peer.away_since.map(|since| format!("; away since {}", format_utc_time(since))).unwrap_or_default();
     Some(format!("{} {} is not connected: {cause}{since}", peer.country, peer.domain))
 }
 
@@ -186,39 +176,6 @@ pub fn build_stalled_delivery_warning(waiting: &QueuedObjects) -> Option<Finding
     let more = if waiting.count > waiting.objects.len() { ", ..." } else { "" };
     let text = format!("{} {state}: {}{more}", pluralise_count(waiting.count, "object"), waiting.objects.join(", "));
     Some(Finding::warn("outbox", text, remedy))
-}
-
-/// Probes the token, one call at a time. Never returns.
-pub async fn probe_token_periodically(status: StatusService) {
-    loop {
-        tokio::time::sleep(PERIOD).await;
-
-        let keys = status.lifecycle.keys.clone();
-        let probe = cresset_tasks::spawn_blocking(move || keys.probe(&wrapping_key_name()?));
-        let mut probe = std::pin::pin!(probe);
-        let outcome = match tokio::time::timeout(ANSWER_TIME_MAX, &mut probe).await {
-            Ok(outcome) => outcome,
-            Err(_) => {
-                *status.token_probe_failure.lock() = Some("the token does not answer".to_owned());
-                probe.await
-            }
-        };
-
-        *status.token_probe_failure.lock() = match outcome {
-            Ok(Ok(())) => None,
-            // The key store reports this one, and clears it as soon as the token has worked again.
-            Ok(Err(error)) if error.is_transient() => None,
-            Ok(Err(error)) => Some(format!("the token cannot use the hub's wrapping key: {error}")),
-            Err(error) => Some(format!("the token cannot be tried: {error}")),
-        };
-    }
-}
-
-impl StatusService {
-    /// What is wrong with the token; `None` if its last computation succeeded. Never waits for the token.
-    pub fn describe_token_problem(&self) -> Option<String> {
-        self.lifecycle.keys.trouble().map(str::to_owned).or_else(|| self.token_probe_failure.lock().clone())
-    }
 }
 
 #[cfg(test)]

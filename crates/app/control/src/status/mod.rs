@@ -5,8 +5,9 @@ pub mod checks;
 pub mod commands;
 pub mod conditions;
 pub mod metrics;
+pub mod token;
 pub mod types;
-pub(crate) mod warnings;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

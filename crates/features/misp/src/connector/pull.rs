@@ -239,7 +239,7 @@ fn compute_rules_digest(connector: &MispConnector) -> String {
     HEXLOWER.encode(&domain::NATIVE.digest(&pieces))
 }
 
-pub(super) type OutcomeWithReason = (SyncOutcome, String);
+type OutcomeWithReason = (SyncOutcome, String);
 
 /// Downloads one queued event from a MISP server or feed, checks it, and shares it with the other hubs. `waiting`
 /// is its entry in the queue. `Ok` has the outcome and its reason, even if the event turns out to be unusable.

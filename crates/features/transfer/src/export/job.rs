@@ -25,9 +25,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::collector::{CollectedFile, ExportCollector, TransferNotices};
+use super::directory::ExportDirectory;
 use super::ledger;
 use super::ledger::{ExportLedger, ExportState, SentRosters};
-use super::writer::{ExportDirectory, OutgoingFile};
+use super::writer::OutgoingFile;
 use crate::config::ExportConfig;
 use crate::import::load_partner_members;
 

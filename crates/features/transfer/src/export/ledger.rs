@@ -24,7 +24,7 @@ use cresset_protocol::log::private::WithdrawCode;
 use cresset_provenance::{Prefetch, StoreError};
 use minicbor::{Decode, Encode};
 
-use super::writer::ExportDirectory;
+use super::directory::ExportDirectory;
 
 const STATE: &str = "state";
 const OBJECT: &str = "object/";

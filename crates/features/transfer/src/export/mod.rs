@@ -4,6 +4,7 @@
 //! difference to a file. The comparison is idempotent, so a step can be interrupted at any point.
 
 mod collector;
+mod directory;
 mod job;
 mod ledger;
 #[cfg(test)]

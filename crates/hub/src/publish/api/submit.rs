@@ -113,7 +113,7 @@ impl Publisher {
     }
 
     /// Splits the body of a request, and runs its document through intake.
-    pub(in crate::publish) async fn prepare_publish(
+    pub(super) async fn prepare_publish(
         self: &Arc<Self>,
         user: Option<u32>,
         mut body: Vec<u8>,
@@ -297,7 +297,7 @@ impl Publisher {
         }
     }
 
-    pub(in crate::publish) async fn run_blocking_with_service<T: Send + 'static>(
+    pub(super) async fn run_blocking_with_service<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, ServiceError> + Send + 'static,
     ) -> Result<T, ServiceError> {
@@ -456,7 +456,7 @@ fn parse_tlp(text: &str) -> Result<Tlp, ServiceError> {
 }
 
 /// Splits off the bytes that precede the document.
-pub(in crate::publish) fn split_off_prefix(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, ServiceError> {
+pub(super) fn split_off_prefix(body: &mut Vec<u8>, length: u64) -> Result<Vec<u8>, ServiceError> {
     if length == 0 {
         // Splitting would copy the whole document.
         return Ok(Vec::new());
@@ -469,7 +469,7 @@ pub(in crate::publish) fn split_off_prefix(body: &mut Vec<u8>, length: u64) -> R
     Ok(std::mem::replace(body, document))
 }
 
-pub(in crate::publish) fn encode_plan(
+pub(super) fn encode_plan(
     service: &Publisher,
     plans: &[PlannedPublish],
     parameters: &PublishParameters,

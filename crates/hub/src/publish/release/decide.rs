@@ -101,7 +101,7 @@ fn add_causes(service: &Publisher, planned: &mut PlannedPublish, submission: Sub
 
 impl Decision {
     /// Whether none of the version leaves now.
-    pub(in crate::publish) fn waits(&self) -> bool {
+    pub(super) fn waits(&self) -> bool {
         self.refusal.is_none() && !self.planned.causes.is_empty()
     }
 
@@ -165,7 +165,7 @@ impl Decision {
     }
 
     /// The entries that this version ends: a withdrawn label or recipient must not leave with its predecessor.
-    pub(in crate::publish) fn list_replaced_entries(&self) -> Vec<Numbered> {
+    pub(super) fn list_replaced_entries(&self) -> Vec<Numbered> {
         let others = self.earlier.iter().filter(|(number, _)| Some(*number) != self.number);
         others.filter(|(number, waiting)| Some(*number) == self.leaves || self.replaces(waiting)).cloned().collect()
     }

@@ -17,8 +17,9 @@ use minicbor::{Decode, Encode};
 use crate::catalog::VERSION_STEP;
 use crate::error::{ErrorKind, ServiceError};
 use crate::order::{EventAmendment, PublishParameters};
+use crate::publish::intake::related::cache::OpenedStixDocument;
 use crate::publish::intake::related::dependents::{self, ChangedDocument};
-use crate::publish::intake::related::lookup::{OpenedStixDocument, StixLookup, is_own_stix, open_stored_document};
+use crate::publish::intake::related::lookup::{StixLookup, is_own_stix, open_stored_document};
 use crate::publish::plan::planner::plan_objects;
 use crate::publish::plan::suppressed;
 use crate::publish::response::{AffectedObject, RepublishEffect};
@@ -58,7 +59,7 @@ struct SimulatedChange {
 /// Predicts the knock-on effects of publishing STIX documents, without storing anything. Stored documents that
 /// depend on their objects may inherit new restrictions, and would then be published again, affecting others in
 /// turn. Returns those documents, in one list for each of `plans`.
-pub(in crate::publish) fn simulate_propagation(
+pub(super) fn simulate_propagation(
     service: &Publisher,
     native: &[u8],
     plans: &[PlannedPublish],
@@ -315,7 +316,7 @@ pub(crate) struct UnconfirmedWithdrawal {
 }
 
 /// Flags the withdrawals of a request that need a confirmation.
-pub(in crate::publish) fn flag_withdrawals_needing_confirmation(affected: &mut [Vec<AffectedObject>]) {
+pub(super) fn flag_withdrawals_needing_confirmation(affected: &mut [Vec<AffectedObject>]) {
     let withdrawn = Vec::from_iter(affected.iter_mut().flatten().filter(|object| !object.withdrawn_from.is_empty()));
     if withdrawn.len() > WITHDRAWALS_MAX {
         // Do not delay a withdrawal if some holder misses the next version, as it would keep serving the earlier one.
@@ -324,7 +325,7 @@ pub(in crate::publish) fn flag_withdrawals_needing_confirmation(affected: &mut [
 }
 
 /// Records the flagged withdrawals, and clears stale rows from earlier attempts for the others.
-pub(in crate::publish) fn record_unconfirmed_withdrawals(
+pub(super) fn record_unconfirmed_withdrawals(
     service: &Publisher,
     plans: &[PlannedPublish],
     affected: &[Vec<AffectedObject>],

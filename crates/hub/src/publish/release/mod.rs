@@ -1,7 +1,7 @@
 //! The one way in: plans a document, decides on each object, commits it, and reports.
 
-pub(in crate::publish) mod commit;
-pub(in crate::publish) mod decide;
+pub(super) mod commit;
+pub(super) mod decide;
 pub(super) mod dispatch;
 pub mod forecast;
 pub mod report;

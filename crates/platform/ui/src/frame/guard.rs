@@ -230,7 +230,7 @@ pub struct Upload {
 
 /// The names and values of the fields in which a person has typed. If their form fails, the error page shows them.
 #[derive(Clone, Default)]
-pub(super) struct TypedText(pub(super) Vec<(String, String)>);
+struct TypedText(pub(super) Vec<(String, String)>);
 
 impl TypedText {
     /// The field macros name such fields in `typed`, which no handler needs.
@@ -241,7 +241,7 @@ impl TypedText {
 }
 
 /// Middleware that runs a `POST` in a task of its own, and remembers its result. A second press ends the first one's connection.
-pub(super) async fn run_form_to_its_end(mut request: Request, next: Next) -> PageResult {
+async fn run_form_to_its_end(mut request: Request, next: Next) -> PageResult {
     if request.method() != Method::POST {
         return Ok(next.run(request).await);
     }

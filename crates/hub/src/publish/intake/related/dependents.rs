@@ -10,9 +10,10 @@ use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
+use super::cache::{IdSet, OpenedStixDocument};
 use super::lookup::{
-    FirstStoredAt, IdSet, OpenedStixDocument, StixDocumentHandle, StixLookup, VisitControl, apply_operator_label,
-    is_own_stix, open_stored_document,
+    FirstStoredAt, StixDocumentHandle, StixLookup, VisitControl, apply_operator_label, is_own_stix,
+    open_stored_document,
 };
 use crate::catalog::ownership::Owner;
 use crate::publish::Publisher;

@@ -17,9 +17,8 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::CtiObject;
 use cresset_provenance::StoreError;
 
-use super::lookup::{
-    self, FirstStoredAt, IdSet, OpenedStixDocument, StixDocumentHandle, StixLookup, VisitControl, open_stored_document,
-};
+use super::cache::{IdSet, OpenedStixDocument};
+use super::lookup::{self, FirstStoredAt, StixDocumentHandle, StixLookup, VisitControl, open_stored_document};
 use crate::catalog::lineage::LineageSource;
 use crate::catalog::ownership::Owner;
 use crate::catalog::{Query, SearchTerm};

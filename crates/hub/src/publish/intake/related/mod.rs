@@ -6,6 +6,7 @@
 //!
 //! Both steps use the catalog's index; no separate dependency graph is stored.
 
+pub(in crate::publish) mod cache;
 pub(in crate::publish) mod dependents;
 mod gather;
 pub(in crate::publish) mod lookup;
@@ -25,10 +26,11 @@ use cresset_protocol::object::cti::CtiObject;
 use super::marking;
 use crate::publish::{PublishError, Publisher};
 use crate::review::RememberedAnswers;
-use lookup::{OpenedStixDocument, StixLookup};
+use cache::OpenedStixDocument;
+use lookup::StixLookup;
 
+pub(crate) use cache::PropagationState;
 pub(in crate::publish) use gather::find_quoted_documents;
-pub(crate) use lookup::PropagationState;
 pub(in crate::publish) use lookup::record_self_marked_objects;
 pub(in crate::publish) use resent::{reassign_reused_uuids, renumber_resubmitted_documents};
 
