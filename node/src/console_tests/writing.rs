@@ -222,20 +222,13 @@ async fn a_case_names_only_the_hubs_of_its_plan() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_correction_with_every_hub_unticked_goes_to_none() {
+async fn a_correction_with_every_hub_unticked_is_refused() {
     let bench = Bench::start().await;
     let author = bench.person(&[Publishes]).await;
     bench.publish(event(1, "amber", &[""]), 0).await;
-    let first = bench.record(1).unwrap();
-    assert_eq!(first.groups_of_recipients().len(), 1);
 
     let editor = author.follow("/write", &[("correct", &uuid(1))]).await;
     let ticked = submit_editor(&author, &editor, &[("title", "Corrected"), ("label", "amber")]).await;
-    let plan = author.submit(&ticked, &[("action", "plan"), ("hold", "0")]).await;
-    let digest = author.digest(&plan).await;
-    author.submit(&plan, &[("action", "release"), ("digest", &digest), ("once", "1")]).await;
-
-    let second = bench.record(1).unwrap();
-    assert!(second.version > first.version);
-    assert!(second.groups_of_recipients().is_empty());
+    let page = author.post(&ticked, &[("action", "plan"), ("hold", "0")]).await.text();
+    assert!(page.contains("must keep at least one"), "{page}");
 }

@@ -10,7 +10,7 @@ use cresset_hub::withdrawal::{Class, DestructionScope, LocalWithdrawalRequest};
 use cresset_interop::misp::served::annotation_event_uuid;
 use cresset_protocol::ids::ObjectUuid;
 
-use crate::contributions::{ContributionEntry, Contributions};
+use crate::contributions::{ContributionEntry, ContributionStatus, Contributions};
 use crate::local_tags::LocalTagsError;
 use crate::reader::MispEventService;
 
@@ -164,7 +164,9 @@ fn search_or_erase_in_contribution(
         _ => None,
     };
 
-    let item = SubjectDataItem::new("contribution", entry.number.0, Some(&contribution.event));
+    // The waiting room lists the copy of a submitted draft, under the id that commands take.
+    let kind = if contribution.state == ContributionStatus::Submitted { "draft" } else { "contribution" };
+    let item = SubjectDataItem::new(kind, entry.number.0, Some(&contribution.event));
     let should_erase = visit(item.with_rest_kept(redacted.is_some()))?;
     if !should_erase {
         return Ok(());

@@ -42,9 +42,10 @@ fn search_and_redact_waiting(
             continue;
         }
 
-        // If hubs have got the version, the erasure request decides whether its rest is republished.
+        // If hubs have got the version, the erasure request decides whether its rest is republished. The contribution of a
+        // next version goes whole, as its draft does.
         let mut stored = load_own_versions(publisher.catalog(), &waiting.uuid)?;
-        stored.retain(|record| record.object.version >= waiting.version);
+        stored.retain(|record| record.object.version >= waiting.version || waiting.contributor().is_some());
         let is_unshared = are_unshared_copies(publisher.catalog(), &stored)?;
         let rest = match document {
             Some(document) if is_unshared && !is_in_title => {
@@ -62,7 +63,7 @@ fn search_and_redact_waiting(
             continue;
         }
         match (rest, waiting.contributor()) {
-            (Some(rest), Some(contributor)) => publisher.replace_contribution(entry.1, contributor, &rest)?,
+            (Some(rest), Some(contributor)) => publisher.replace_contribution(entry, contributor, &rest)?,
             (Some(rest), None) => publisher.replace_waiting_document(&entry, rest)?,
             (None, _) => publisher.review().remove_waiting(&[entry])?,
         }

@@ -255,6 +255,15 @@ fn plan_release(
     if options.widens_distribution && !input.may_widen {
         return Err(ServiceError::usage_error("only the author of this event can change its distribution"));
     }
+
+    // A version that names nobody would inherit the very recipients that its author has unticked, and one that lifts them would
+    // go to those of `sharing.toml`.
+    let had_recipients = input.query.to.iter().chain(&input.query.group).any(|names| !names.is_empty());
+    if had_recipients && !input.query.only && options.to.is_empty() && options.groups.is_empty() {
+        return Err(ServiceError::usage_error("an event with named recipients must keep at least one")
+            .with_hint("withdraw it to take it from all of them; TLP:GREEN and TLP:CLEAR go to all hubs either way"));
+    }
+
     let query = build_dry_run_query(&input.query, &options);
     let views = parse_objects(context, maker, &input.document, &query)?;
 
@@ -311,12 +320,8 @@ fn parse_objects(
 fn build_dry_run_query(base: &PublishQuery, options: &ReleaseOptions) -> PublishQuery {
     let join = |names: &[String]| if names.is_empty() { None } else { Some(names.join(",")) };
 
-    // A version that names nobody would inherit the very recipients that its author has just unticked.
-    let had_recipients = base.to.iter().chain(&base.group).any(|names| !names.is_empty());
-    let lifts_recipients = had_recipients && !base.only && options.to.is_empty() && options.groups.is_empty();
-
     PublishQuery {
-        to: if lifts_recipients { Some("all".to_owned()) } else { join(&options.to) },
+        to: join(&options.to),
         group: join(&options.groups),
         label: options.label.clone(),
         distribution: options.widens_distribution.then(|| "connected".to_owned()),

@@ -316,7 +316,6 @@ fn append_as_patch(
     // Authors are the accounts that see the whole draft. As after a full merge, the others lose that right,
     // because a new attribute is marked with a role, unlike its event.
     let authors = if saw_all { vec![reader.account.id] } else { Vec::new() };
-    contributions.cancel_waiting(&entry.contribution)?;
     let contribution = Contribution { version, since: now, authors: Some(authors), ..entry.contribution };
     let appended = save_patch_as_draft(reader, contribution, patch)?;
     reader.events.hub.activity().record_write(WriteAction::Saved, event);
@@ -339,6 +338,7 @@ fn save_patch_as_draft(
         ..contribution
     };
     let (saved, part) = reader.contributions().save_patch(draft, patch)?;
+    reader.contributions().end_submission(&saved.contribution)?;
     tracing::info!(%account, event = %event.hyphenated(), state = "draft", "saved an event");
 
     let visible_part = reader.open_draft_part(&saved, part)?.and_then(|event| event.join_portions());

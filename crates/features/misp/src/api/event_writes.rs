@@ -345,7 +345,8 @@ fn delete_draft(reader: &EventReader<'_>, name: EventName) -> Result<(ObjectUuid
     let contributions = reader.contributions();
     let (entry, _, _lock) = lock_own_event(&reader.with_element_filter(Vec::new()), name)?;
     let event = entry.contribution.event;
-    contributions.cancel_waiting(&entry.contribution)?;
+    contributions.cancel_hold(&entry.contribution)?;
+    contributions.end_submission(&entry.contribution)?;
 
     // Reload the entry, because the event's hold window (its publishing delay) may just have ended.
     let entry =

@@ -8,7 +8,6 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use cresset_gateway::Caller;
 use cresset_hub::access::AccessAction;
-use cresset_hub::activity::WriteAction;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
 use cresset_hub::publish::PublishDocument;
@@ -110,7 +109,7 @@ async fn save_unpublished(api: &Arc<ApiState>, caller: Caller, mut pending: Pend
         // Reject documents that could never be published.
         let parse = |document: &[u8]| api.publisher.parse_single_object(document).map_err(ServiceError::from);
         let mut marked = parse(&pending.document)?;
-        cancel_waiting(api, &pending)?;
+        cancel_hold(api, &pending)?;
 
         if let Some(restricted) = restrict_published_version(api, &mut pending, &marked)?
             && pending.version <= restricted
@@ -123,12 +122,7 @@ async fn save_unpublished(api: &Arc<ApiState>, caller: Caller, mut pending: Pend
         }
 
         let contribution = build_contribution(api, &caller, &pending, state.clone());
-        if pending.is_published {
-            api.contributions.save_and_submit(contribution, pending.document, marked)?;
-        } else {
-            api.contributions.save(contribution, pending.document, Some(marked))?;
-            api.hub.activity().record_write(WriteAction::Saved, pending.event);
-        }
+        api.contributions.save_or_submit(contribution, pending.document, marked)?;
         tracing::info!(account = %caller.id, event = %pending.event.hyphenated(), state = state.name(), "saved an event");
         Ok(SavedEvent { event: pending.event, title: pending.title, state, release: None })
     };
@@ -170,7 +164,7 @@ async fn publish_without_review(
     // Claim the event for the organisation first. If publishing fails, the claim is reverted.
     let claimed = build_contribution(api, caller, &pending, ContributionStatus::Published);
     let claim = move |api: &ApiState| {
-        cancel_waiting(api, &pending)?;
+        cancel_hold(api, &pending)?;
         let previous = api.contributions.claim_ownership(&claimed)?;
         Ok((pending, claimed, previous))
     };
@@ -221,10 +215,10 @@ async fn record_and_log_publication(
     }
 }
 
-/// If the previous version is in the waiting room, cancels it, so that only the corrected version is sent.
-fn cancel_waiting(api: &ApiState, pending: &PendingVersion) -> Result<()> {
+/// If the previous version is waiting for its hold window to end, cancels it, so that only the corrected version is sent.
+fn cancel_hold(api: &ApiState, pending: &PendingVersion) -> Result<()> {
     if let Some(previous) = &pending.previous {
-        api.contributions.cancel_waiting(previous)?;
+        api.contributions.cancel_hold(previous)?;
     }
     Ok(())
 }

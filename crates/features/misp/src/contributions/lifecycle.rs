@@ -114,15 +114,19 @@ impl Contributions {
         Ok(!self.publisher.list_known_versions(event)?.is_empty())
     }
 
-    /// Takes an event out of the waiting room before an edit, so that the uncorrected version is not sent.
-    pub(crate) fn cancel_waiting(&self, open: &Contribution) -> Result<()> {
+    /// Takes a draft's copy out of the waiting room. Call it once a change has succeeded, so that a refused one ends no review.
+    pub(crate) fn end_submission(&self, draft: &Contribution) -> Result<()> {
         let room = self.publisher.review();
-        room.remove_waiting(room.find_contribution_of(&open.event, &open.organisation)?.as_slice())?;
+        Ok(room.remove_waiting(room.find_contribution_of(&draft.event, &draft.organisation)?.as_slice())?)
+    }
+
+    /// Cancels an event's delayed publish, if it has one, before an edit, so that the uncorrected version is not sent.
+    pub(crate) fn cancel_hold(&self, open: &Contribution) -> Result<()> {
         if open.state != ContributionStatus::OnHold {
             return Ok(());
         }
 
-        let mut unsent = room.find_waiting(&open.event)?;
+        let mut unsent = self.publisher.review().find_waiting(&open.event)?;
         unsent.retain(|(_, waiting)| waiting.is_unsent() && waiting.version == open.version);
 
         // If it was released or cancelled just before, the next version supersedes it.
@@ -137,6 +141,7 @@ impl Contributions {
         is_on_hold: bool,
         document: &PublishDocument,
     ) -> Result<ContributionEntry> {
+        self.end_submission(&contribution)?;
         if !is_on_hold {
             return self.queue.mark_published_and_destroy_document(contribution);
         }
@@ -215,7 +220,8 @@ impl Contributions {
     /// Destroys an entry's document and title, and cancels its hold. A published event keeps its owner. Requires the event's lock.
     pub(crate) fn discard_draft_and_hold(&self, entry: &ContributionEntry) -> Result<()> {
         let open = &entry.contribution;
-        self.cancel_waiting(open)?;
+        self.cancel_hold(open)?;
+        self.end_submission(open)?;
         let Some(version) = open.published else { return self.queue.remove_if_unchanged(entry).map(drop) };
         let authors = open.published_authors.clone().or_else(|| open.authors.clone());
         let closed = Contribution { version, title: String::new(), authors, source_version: None, ..open.clone() };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cresset_gateway::storage::GatewayStorage;
+use cresset_hub::activity::WriteAction;
 use cresset_hub::catalog::ownership::Owner;
 use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
@@ -23,11 +24,17 @@ const MOVED: &str = "submissions-moved";
 const REGISTERED: &str = "owners-registered";
 
 impl Contributions {
-    /// Saves an event, and lets a copy wait for an operator. If the room refuses that, the event stays as a draft. Requires the
-    /// event's lock.
-    pub(crate) fn save_and_submit(&self, draft: Contribution, document: Vec<u8>, marked: CtiObject) -> Result<()> {
-        let saved = self.save(draft, document.clone(), Some(marked))?;
-        self.publisher.submit_contribution(describe_for_room(saved.contribution), &document)?;
+    /// Saves an event in place of its earlier draft and copy. If it is submitted, a new copy waits for an operator; if the room
+    /// refuses that, the event stays as a draft. Requires the event's lock.
+    pub(crate) fn save_or_submit(&self, draft: Contribution, document: Vec<u8>, marked: CtiObject) -> Result<()> {
+        let copy = (draft.state == ContributionStatus::Submitted).then(|| document.clone());
+        let saved = self.save(draft, document, Some(marked))?.contribution;
+        self.end_submission(&saved)?;
+
+        match copy {
+            Some(copy) => drop(self.publisher.submit_contribution(describe_for_room(saved), &copy)?),
+            None => self.hub.activity().record_write(WriteAction::Saved, saved.event),
+        }
         Ok(())
     }
 
@@ -84,10 +91,8 @@ impl Contributions {
         }
 
         // Record the release, so that the author can go on editing the event. One that is meant to stay here is settled too.
-        block_in_place(|| {
-            self.cancel_waiting(&contribution)?;
-            self.record_release(Contribution { since: self.hub.now(), ..contribution }, is_on_hold, &copy)
-        })?;
+        let released = Contribution { since: self.hub.now(), ..contribution };
+        block_in_place(|| self.record_release(released, is_on_hold, &copy))?;
         Ok((report?, Some(event)))
     }
 
@@ -112,7 +117,10 @@ impl Contributions {
         // Look it up again under the lock, since an edit in the meantime changes the id.
         self.publisher.find_contribution(id)?;
         let draft = self.queue.find(&waiting.uuid, &contributor.organisation)?;
-        Ok((waiting.uuid, draft.filter(|draft| draft.contribution.state == ContributionStatus::Submitted), lock))
+        let is_original = |ContributionEntry { contribution: draft, .. }: &ContributionEntry| {
+            draft.state == ContributionStatus::Submitted && draft.version == waiting.version
+        };
+        Ok((waiting.uuid, draft.filter(is_original), lock))
     }
 
     /// Whether an event is another hub's, or was or is about to be published through this hub by somebody other than `organisation`.

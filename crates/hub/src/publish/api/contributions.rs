@@ -88,10 +88,15 @@ impl Publisher {
     /// Lets a redacted `document` wait in place of a contribution's, under a new id, so that an operator publishes what they read.
     pub(crate) fn replace_contribution(
         &self,
-        waiting: Waiting,
+        (number, waiting): Numbered,
         Contributor { organisation, account, .. }: Contributor,
         document: &[u8],
     ) -> Result<(), StoreError> {
+        let _deciding = self.room.contributions.lock([waiting.uuid].into());
+        if self.review.load_waiting([number])?.is_empty() {
+            return Ok(());
+        }
+
         let Waiting { uuid: object, version, title, since, order, .. } = waiting;
         let media_type = order.media_type.unwrap_or_default();
         let new = NewContribution { media_type, object, version, title, organisation, account, source: order.source };

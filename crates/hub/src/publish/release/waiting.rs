@@ -83,6 +83,10 @@ impl Publisher {
             entries.extend(self.review.find_contribution_of(uuid, &owner)?);
         }
         entries.retain(|(_, waiting)| waiting.version <= last);
+        if !entries.is_empty() && self.room.contributions.is_locked(uuid) {
+            return Err(ServiceError::retryable_error("its next version is being approved; try again in a moment"));
+        }
+
         self.reject_waiting(&Vec::from_iter(entries.into_iter().map(|(number, _)| number)))
     }
 
