@@ -6,7 +6,6 @@
 mod activity;
 mod text;
 mod timeline;
-mod withdrawals;
 
 use std::collections::BTreeSet;
 

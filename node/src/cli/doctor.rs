@@ -1,6 +1,6 @@
-//! `cresset doctor`: checks everything that a hub depends on, and suggests remedies.
+//! `cresset doctor`: checks everything that a hub depends on, and suggests remedies. The parser process and the outside systems
+//! are checked through the running hub, where there is one.
 
-mod connected;
 mod stored;
 mod token;
 
@@ -10,14 +10,17 @@ use std::path::{Path, PathBuf};
 
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::error::ErrorCode;
-use cresset_api::output::format_byte_size;
-use cresset_api::{ExitCode, Output, Table};
+use cresset_api::output::{format_byte_size, target};
+use cresset_api::{ExitCode, Operation, Output, Table};
+use cresset_control::connectors::format_failure_warning;
 use cresset_control::disk::types::DiskState;
 use cresset_control::disk::{DISK_FAIL_BYTES, DISK_WARN_BYTES, describe_missing_attachments_and_remedy};
-use cresset_control::status::checks::{build_stalled_delivery_warning, check_confirmed_time, check_connections};
-use cresset_control::status::types::{PeerResponse, StatusResponse};
-use cresset_control::status::{PEERS, STATUS, checks};
+use cresset_control::status::checks::{self, build_stalled_delivery_warning, check_confirmed_time, check_connections};
+use cresset_control::status::types::{ParserResponse, PeerResponse, StatusResponse};
+use cresset_control::status::{PARSER, PEERS, STATUS};
 use cresset_crypto::Verifier;
+use cresset_feeds::control::{GROWTH_REMEDY, PAP_FINDING, PAP_REMEDY, format_growth_warning};
+use cresset_gateway::{ConnectorDirection, TargetStatus};
 use cresset_hub::catalog::unreadable;
 use cresset_hub::config::BackendKind;
 use cresset_hub::log::status::SigningStatus;
@@ -25,15 +28,24 @@ use cresset_hub::state::clock::system_clock;
 use cresset_hub::state::data_dir::DataDir;
 use cresset_hub::state::disk_reserve::measure_free_bytes;
 use cresset_hub::text::{format_time_span, format_utc_time};
+use cresset_misp::connector::ConnectorInfo;
+use cresset_misp::control::{LIST, TEST};
+use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_provenance::unreadable::UnreadableCounts;
+use cresset_siem::SiemConfig;
 use cresset_token::{TokenCheck as Finding, TokenCheckStatus};
+use cresset_transfer::{export, import};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
-use self::connected::{fetch_for_check, list_further_warnings};
 use super::error::NodeCommandResult;
 use crate::config::Config;
 use crate::monitoring::STANDBY_WITHOUT_FAULT;
+
+const BLOCKLIST_CHECK: &str = "blocklist";
+
+const PARSER_CHECK: &str = "parser";
 
 #[derive(Debug, Serialize)]
 struct DoctorOutput {
@@ -90,7 +102,7 @@ pub(crate) fn run_and_print_checks(path: &Path, output: Output) -> NodeCommandRe
     checks.push(check_clock(&data_dir, &peers));
     checks.extend(status.and_then(|status| check_confirmed_time(status.clock_unconfirmed_s)));
     checks.extend(check_disks_and_ports(&config, &daemon));
-    checks.push(connected::check_parser(&client, is_running));
+    checks.push(check_parser(&client, is_running));
     checks.extend(check_external_systems(&config, &client, status));
     if let Some(status) = status {
         checks.extend(list_further_warnings(status, &checks));
@@ -119,11 +131,11 @@ fn check_disks_and_ports(config: &Config, daemon: &Result<StatusResponse, Client
 
 /// Checks the systems that the hub feeds. A running daemon reports on them itself; otherwise the SIEMs are probed.
 fn check_external_systems(config: &Config, client: &ControlClient, status: Option<&StatusResponse>) -> Vec<Finding> {
-    let Some(status) = status else { return config.siem.iter().map(connected::probe_siem).collect() };
+    let Some(status) = status else { return config.siem.iter().map(probe_siem).collect() };
 
-    let mut checks: Vec<Finding> = status.targets.iter().map(connected::last_attempt_to_finding).collect();
-    checks.extend(connected::check_misp_servers(client));
-    checks.extend(connected::check_block_lists(client));
+    let mut checks: Vec<Finding> = status.targets.iter().map(last_attempt_to_finding).collect();
+    checks.extend(check_misp_servers(client));
+    checks.extend(check_block_lists(client));
     checks
 }
 
@@ -300,4 +312,164 @@ fn check_port(check: &'static str, address: SocketAddr, status: Option<&StatusRe
 /// The path, or its nearest existing ancestor.
 fn find_existing_ancestor(path: &Path) -> PathBuf {
     path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new("/")).to_owned()
+}
+
+/// Calls the hub for the named check. The error is the finding to report, so that no check fails silently.
+fn fetch_for_check<T: DeserializeOwned>(
+    client: &ControlClient,
+    check: &'static str,
+    operation: Operation<(), T>,
+) -> Result<T, Finding> {
+    client
+        .call(operation, &())
+        .map_err(|error| Finding::fail(check, format!("not checked: {error}"), "see the hub's log"))
+}
+
+/// The hub's own warnings, without those that repeat one of the `findings`.
+fn list_further_warnings(status: &StatusResponse, findings: &[Finding]) -> Vec<Finding> {
+    let problems = Vec::from_iter(findings.iter().filter(|found| found.verdict != TokenCheckStatus::Ok));
+
+    let mut further = Vec::new();
+    for warning in &status.warnings {
+        if !problems.iter().any(|problem| warning.contains(&problem.finding)) {
+            further.push(Finding { verdict: TokenCheckStatus::Warn, ..Finding::ok("status", warning) });
+        }
+    }
+    further
+}
+
+/// Reports nothing if the block lists are unused.
+fn check_block_lists(client: &ControlClient) -> Vec<Finding> {
+    let status = match fetch_for_check(client, BLOCKLIST_CHECK, cresset_feeds::control::STATUS) {
+        Ok(status) => status,
+        Err(unchecked) => return vec![unchecked],
+    };
+
+    let waiting = status.sources.iter().filter(|source| source.waiting > 0);
+    let mut findings = Vec::from_iter(
+        waiting.map(|source| Finding::warn(BLOCKLIST_CHECK, format_growth_warning(source), GROWTH_REMEDY)),
+    );
+    findings.extend(status.withheld_by_pap.then(|| Finding::warn(BLOCKLIST_CHECK, PAP_FINDING, PAP_REMEDY)));
+    if findings.is_empty() && status.in_use_since.is_some() {
+        findings.push(Finding::ok(BLOCKLIST_CHECK, "the block lists are in use, and no values await approval"));
+    }
+    if status.stale > 0 {
+        findings.push(Finding::ok(
+            BLOCKLIST_CHECK,
+            format!("stale values that only `min_score=0` lists: {}", status.stale),
+        ));
+    }
+    findings
+}
+
+/// Runs the tests through the running hub, which has the network access.
+fn check_misp_servers(client: &ControlClient) -> Vec<Finding> {
+    match fetch_for_check(client, "misp", LIST) {
+        Ok(list) => list.servers.iter().flat_map(|server| test_server(client, server)).collect(),
+        Err(unchecked) => vec![unchecked],
+    }
+}
+
+fn test_server(client: &ControlClient, server: &ConnectorInfo) -> Vec<Finding> {
+    let test = match client.call(TEST.at(&server.name), &()) {
+        Ok(test) => test,
+        Err(error) => return vec![Finding::fail("misp", format!("{}: {error}", server.name), "see the hub's log")],
+    };
+    if let Some(error) = test.error {
+        let remedy = "`cresset connector misp test` says more; docs/guides/misp.md";
+        return vec![Finding::fail("misp", format!("{}: {error}", server.name), remedy)];
+    }
+
+    let warning =
+        |warning: &String| Finding::warn("misp", format!("{}: {warning}", server.name), "see docs/guides/misp.md");
+    let answers = Finding::ok("misp", format!("{} answers: {}", server.name, test.version));
+    std::iter::once(answers).chain(test.warnings.iter().map(warning)).collect()
+}
+
+/// A running hub is asked itself, because its service unit or container may forbid what this shell allows.
+fn check_parser(client: &ControlClient, is_running: bool) -> Finding {
+    if !is_running {
+        return judge_parser(&ParserResponse::probe());
+    }
+    fetch_for_check(client, PARSER_CHECK, PARSER).map_or_else(|unchecked| unchecked, |response| judge_parser(&response))
+}
+
+fn judge_parser(response: &ParserResponse) -> Finding {
+    if let Some(fault) = &response.fault {
+        let remedy = "the service must be allowed to start processes, set their limits and read /proc";
+        return Finding::fail(PARSER_CHECK, format!("documents cannot be read: {fault}"), remedy);
+    }
+    if response.missing.is_empty() {
+        return Finding::ok(PARSER_CHECK, "documents are parsed in a process that Landlock and seccomp confine");
+    }
+
+    let text = format!("documents are parsed in a separate process, but without {}", response.missing.join(" and "));
+    Finding::warn(PARSER_CHECK, text, "use Linux 5.13 or newer with Landlock on, and let the service use both")
+}
+
+/// For a stopped hub. A running one checks its SIEMs itself every minute.
+fn probe_siem(config: &SiemConfig) -> Finding {
+    let about = format!("siem `{}`", config.name);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| error.to_string());
+    match runtime.and_then(|it| it.block_on(cresset_siem::probe(config)).map_err(|error| error.problem().one_line())) {
+        Ok(()) => Finding::ok("delivery", format!("{about}: {} accepts this hub", config.describe_destination())),
+        Err(error) => {
+            Finding::fail("delivery", format!("{about}: {error}"), "check that server and its [[siem]] entry")
+        }
+    }
+}
+
+/// Reports the result of the connector's last attempt, without contacting the server.
+fn last_attempt_to_finding(target: &TargetStatus) -> Finding {
+    let is_transfer = [import::KIND, export::KIND].contains(&target.kind.as_str());
+    let remedy = match is_transfer {
+        true => "`cresset transfer status` has the details",
+        false => "check that server and its section of the configuration; the hub keeps trying",
+    };
+    let check = if target.direction == ConnectorDirection::Push { "delivery" } else { "source" };
+    let health = format!("{} `{}`: {}", target.kind, target.name, target::format_connector_health(target));
+
+    match format_failure_warning(target) {
+        // A transfer keeps running when files are late, missing or rejected, so those are only warnings.
+        Some(warning) if is_transfer && target.failing_since.is_none() => Finding::warn(check, warning, remedy),
+        Some(warning) => Finding::fail(check, warning, remedy),
+        None if target.last_success.is_none() => {
+            Finding::warn(check, health, "it has not been seen to work; test it, or check again after its first use")
+        }
+        None => Finding::ok(check, health),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cresset_token::TokenCheckStatus;
+
+    use super::*;
+
+    #[test]
+    fn an_unanswered_question_is_a_failed_check() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("absent.sock");
+        let found = fetch_for_check(&ControlClient::new(&socket), "peers", cresset_control::status::PEERS).unwrap_err();
+        assert!(found.verdict == TokenCheckStatus::Fail && found.finding.starts_with("not checked"), "{found:?}");
+    }
+
+    #[test]
+    fn only_a_fully_confined_parser_is_ok() {
+        assert_eq!(judge_parser(&ParserResponse::default()).verdict, TokenCheckStatus::Ok);
+
+        let unconfined = judge_parser(&ParserResponse { fault: None, missing: vec!["Landlock".into()] });
+        assert!(unconfined.verdict == TokenCheckStatus::Warn && unconfined.finding.ends_with("without Landlock"));
+
+        // A test program has no parser process.
+        assert_eq!(judge_parser(&ParserResponse::probe()).verdict, TokenCheckStatus::Fail);
+    }
+
+    #[test]
+    fn a_connector_is_ok_only_after_a_success() {
+        let verdict =
+            |last_success| last_attempt_to_finding(&TargetStatus { last_success, ..Default::default() }).verdict;
+        assert_eq!((verdict(None), verdict(Some(1))), (TokenCheckStatus::Warn, TokenCheckStatus::Ok));
+    }
 }

@@ -25,7 +25,6 @@ mod reach;
 mod reader;
 mod service;
 mod sources;
-mod times;
 mod transfer;
 
 pub use crate::activity::{AccessAction, AccessRecord, AccountId};
@@ -49,10 +48,10 @@ pub use lineage::InheritedMarkings;
 pub use list::{ObjectDescription, VisibleObject};
 pub use open::AuthorisedView;
 pub use output::{CarriedMarkings, Exit, OutputTarget, READERS_MAX, ReadLane, TransferBoundary};
+pub use reach::{ObjectTimes, record_admission};
 pub use reader::{ALL_OBJECTS, Principal, Reader, ScanStep};
 pub use service::{AccessService, AnchoringSummary, DefaultPap, GrowthLimit, HeldBackObject, HeldBackObjects};
 pub use sources::{ObjectSource, Reporter, SourceGrouper, SourceGroups};
-pub use times::{ObjectTimes, record_admission};
 pub use transfer::{
     DeliveredVersions, OpenOfferOutcome, OriginPublication, TransferAssessment, TransferDisclosure, TransferOffer,
     TransferReader, VerifiableView,

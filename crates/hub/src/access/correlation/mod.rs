@@ -20,8 +20,8 @@ use super::grant::ReadGrant;
 use super::handle::ObjectHandle;
 use super::list::VisibleObject;
 use super::open::AuthorisedView;
+use super::reach::ObjectTimes;
 use super::reader::Reader;
-use super::times::ObjectTimes;
 
 pub use self::holders::{COMMON_ABOVE, EntityTerms, FEATURES_MAX, NameMatch, ObjectNames};
 

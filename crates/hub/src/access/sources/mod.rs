@@ -20,9 +20,9 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use super::grant::ReadGrant;
 use super::handle::{Memo, ObjectHandle};
 use super::list::VisibleObject;
+use super::reach::ObjectTimes;
 use super::reader::Reader;
 use super::service::AccessService;
-use super::times::ObjectTimes;
 use crate::catalog::Catalog;
 
 impl Reader<'_> {
