@@ -210,6 +210,7 @@ async fn the_holder_of_a_pruned_edition_gets_the_current_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::await_holding_lock, reason = "only the background job waits for it")]
 async fn an_edition_is_unchanged_only_if_no_hub_lacks_it() {
     let (hub, ee) = hubs().await;
     let at = &hub.services;
@@ -217,8 +218,12 @@ async fn an_edition_is_unchanged_only_if_no_hub_lacks_it() {
     let first = edition(&hub, 0).await;
     assert!(edition(&hub, 0).await.feed.unwrap().unchanged);
 
+    // The background job would send the edition too, and might be first.
+    let paused = at.missed.turn.lock();
     unblock(at, ee.log.me);
     assert!(!edition(&hub, 0).await.feed.unwrap().unchanged);
+    drop(paused);
+
     assert_eq!(served(at, &ee, ObjectUuid::parse_hyphenated(&first.uuid).unwrap()), Some(first.version));
     assert!(edition(&hub, 0).await.feed.unwrap().unchanged);
 }
