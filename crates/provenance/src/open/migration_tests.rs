@@ -141,7 +141,7 @@ fn a_killed_migration_resumes() {
 
     for round in 0..8 {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["migration::tests::child", "--exact", "--nocapture"])
+            .args(["open::migration_tests::child", "--exact", "--nocapture"])
             .env(CHILD_DIR, dir.path())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
