@@ -117,8 +117,9 @@ impl TermsResolver<'_> {
     ) -> Result<Terms, PublishError> {
         let Some(newest) = copies.last() else { return Ok(Terms::default()) };
 
-        // A version that a restore has lost may have been kept. Without its content, it has no readers to preserve.
-        let reach = if newest.data_key.is_none() { Reach::Kept } else { Reach::Released };
+        // A version that a restore has lost may have been kept, unless an earlier one was released: that is never undone.
+        let was_released = copies.iter().filter_map(Terms::of).any(|terms| terms.reach == Reach::Released);
+        let reach = if newest.data_key.is_none() && !was_released { Reach::Kept } else { Reach::Released };
         let mut terms = Terms { reach, ..Terms::default() };
         terms.addressing.only = true;
 
