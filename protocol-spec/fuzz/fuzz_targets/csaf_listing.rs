@@ -39,7 +39,7 @@ mod fetch {
         let listed = listing::list_advisories(&provider, Some(jiff::civil::date(2026, 1, 1)), &mut summary);
         let listed = listed.now_or_never().expect("the files are in memory");
         summary.summarise_faults();
-        listed.map_or(0, |advisories| advisories.len())
+        listed.map_or(0, |(advisories, _)| advisories.len())
     }
 
     /// Stands in for the downloads, and answers them from the input.

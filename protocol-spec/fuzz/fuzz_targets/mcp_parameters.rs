@@ -8,6 +8,9 @@ extern crate self as rmcp;
 #[allow(dead_code, reason = "the hub uses the rest")]
 #[path = "../../../crates/features/mcp/src/arguments.rs"]
 mod arguments;
+#[allow(dead_code, reason = "the hub uses the rest")]
+#[path = "../../../crates/features/analysis/src/pasted.rs"]
+mod pasted;
 mod seeds;
 mod stand_ins;
 
@@ -16,6 +19,13 @@ use arguments::{ToolArguments, ToolParameter, optional_parameter, required_param
 use libfuzzer_sys::fuzz_target;
 use stand_ins::error::QueryError;
 use stand_ins::{access, catalog, error};
+
+/// Stands in for that of `cresset_analysis`.
+mod resolve {
+    pub fn is_plain_text_value(value: &str) -> bool {
+        cresset_interop::observable::SearchValue::read(value).kind() == "text"
+    }
+}
 
 /// Stands in for that of `rmcp`.
 mod model {

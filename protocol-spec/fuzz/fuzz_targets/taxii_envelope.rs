@@ -18,6 +18,11 @@ mod error {
     }
 }
 
+/// Likewise.
+mod order {
+    pub struct PublishParameters;
+}
+
 #[allow(dead_code, reason = "the hub uses the rest")]
 #[path = "../../../crates/features/taxii/src/write"]
 mod write {

@@ -5,7 +5,7 @@
 //! Hits are ordered by relevance, at a cost that does not grow with their number.
 //!
 //! The index lists first the objects that have all words in their headlines, and then the others, each by arrival. That
-//! sequence is cut into groups of [`RANKED_TOGETHER`] visible hits, and each group is sorted by score. So an old report
+//! sequence is cut into groups of `RANKED_TOGETHER` visible hits, and each group is sorted by score. So an old report
 //! with the word in its title comes before any number of newer mentions, and paging reaches every hit.
 //!
 //! A score depends only on the visible part of that one object. It uses no frequencies in the pool, which would reveal

@@ -6,7 +6,7 @@ use std::ops::Range;
 use data_encoding::BASE64_NOPAD;
 
 /// Maximum length of `Upload-Metadata`, most of which is for a geometry.
-const METADATA_BYTES_MAX: usize = 64 << 10;
+pub(super) const METADATA_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RequestedRange {

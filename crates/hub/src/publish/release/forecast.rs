@@ -1,4 +1,4 @@
-//! What [`republish`](crate::publish::revise::republish) would do to stored STIX documents after a publish, found without storing
+//! What `revise::republish` would do to stored STIX documents after a publish, found without storing
 //! anything, and which of its withdrawals need confirmation because there are many (`protocol-spec/13-withdrawal.md`, 13.1).
 //!
 //! Rejecting such a publish would let a script continue with the restriction unapplied, so the stricter versions are released at

@@ -109,7 +109,7 @@ impl EventSummary {
 /// Summarises the events of a normalised document, in order.
 ///
 /// # Errors
-/// See [`normalise`](super::normalise).
+/// See [`normalise`].
 pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
     let mut summaries = Vec::new();
     for_each_event(document, &mut |event| {
@@ -125,7 +125,7 @@ pub fn summarise(document: &[u8]) -> Result<Vec<EventSummary>, IntakeError> {
 /// Amends the events of a normalised document, in the order of [`summarise`].
 ///
 /// # Errors
-/// See [`normalise`](super::normalise).
+/// See [`normalise`].
 pub fn amend(mut document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
     let mut splice = EditCollector::new(&document);
     let mut amendments = amendments.iter();
