@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use crate::objects::label_unit;
 use crate::review::cases::format_unit_value;
 
-/// Response: what accounts of the national side handed in for an operator.
+/// Response: the contributions that wait for an operator.
 const LIST: Operation<(), ContributionList> = Operation::get("/v1/contributions");
 
 /// Response: one contribution with its units, its document, and the stored objects and STIX ids that it `replaces`.

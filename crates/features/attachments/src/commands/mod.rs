@@ -224,7 +224,7 @@ fn format_result(result: &GetAttachmentOutput) -> String {
 /// Asks the hub to fetch an attachment from its origin, and polls until it has arrived or `wait_s` seconds have
 /// passed.
 ///
-/// An attachment is a large file that stays at the hub that published it until somebody wants it.  Without `wait_s` there is no time limit.
+/// Without `wait_s` there is no time limit.
 fn fetch_and_wait(
     client: &ControlClient,
     id: &str,

@@ -62,7 +62,11 @@ impl Contributions {
         query: PublishQuery,
     ) -> Result<(PublishResponse, Option<ObjectUuid>), ServiceError> {
         let (event, draft, _lock) = self.lock_submission(id)?;
-        let Some(draft) = draft.filter(|_| !query.dry_run) else {
+        if query.dry_run {
+            return Ok((self.publisher.publish_contribution(operator, id, query).await?.0, None));
+        }
+
+        let Some(draft) = draft else {
             let (report, has_left) = self.publisher.publish_contribution(operator, id, query).await?;
             return Ok((report, has_left.then_some(event)));
         };
