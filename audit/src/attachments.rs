@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::ids::{HubId, ObjectUuid};
 
-use crate::facts::{SharedHubSet, intern_hub_set};
+use crate::facts::{SharedHubSet, intern};
 
 const MEDIA_TYPE: &str = "application/vnd.cresset.attachment+json";
 
@@ -71,7 +71,7 @@ pub(crate) enum FetchPermission {
 impl AttachmentRecords {
     pub(crate) fn record_release(&mut self, key: AttachmentReleaseKey, views: u32, hubs: Option<BTreeSet<HubId>>) {
         if views > 0 {
-            let hubs = hubs.map(|hubs| intern_hub_set(&mut self.hub_sets, hubs));
+            let hubs = hubs.map(|hubs| intern(&mut self.hub_sets, hubs));
             self.releases.insert(key, AttachmentRelease { hubs, live_views: views });
         }
     }

@@ -3,16 +3,17 @@
 //! Results go to stdout, diagnostics to stderr.
 
 mod audit_args;
+mod output;
+mod questions;
 
-use std::io::{BufWriter, ErrorKind, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 use cresset_audit::flip::{FlipTestPlan, flip_test};
 use cresset_audit::keys::policy_lines;
-use cresset_audit::questions::{AuditQuery, AuditQueryError, MatchFilter, QueryOutputFormat, ReleaseFilter};
+use cresset_audit::questions::AuditQuery;
 use cresset_audit::replay::{ReplayRequest, RetainedData, replay};
 use cresset_audit::source::{BundleSource, DirectoryBundle};
 use cresset_audit::timestamps::{self, TimestampAuthorities, TimestampsError};
@@ -20,9 +21,8 @@ use cresset_audit::verdict::Verdict;
 use cresset_audit::watch::{WatchLimits, WatchStatus, Watcher, replace_file};
 use cresset_audit::{evidence, page, static_log};
 use cresset_cli::{FileKind, HelpLayout, period};
-use cresset_protocol::ids::{ConsortiumId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
-use cresset_protocol::log::bundle_signature::Period;
 use jiff::Timestamp;
 use serde_json::json;
 
@@ -31,11 +31,13 @@ use audit_args::{
     AuditArgs, DOES_NOT_VERIFY, RequirementArgs, RosterSourceArgs, parse_or_read_consortium_id,
     read_file_with_size_limit,
 };
+use output::{print, write_output_file};
+use questions::{CheckArgs, CommonQueryArgs, JourneyArgs, MatchesArgs, PoliciesArgs, ReleasesArgs};
 
 pub(crate) const HELP: HelpLayout = HelpLayout {
     groups: &[
         ("Audit a hub", &["replay", "watch", "timestamps", "tiles", "keys"]),
-        ("Ask a question", &["releases", "journey", "transfers", "matches", "members", "policies"]),
+        ("Ask a question", &["check", "releases", "journey", "transfers", "matches", "members", "policies"]),
         ("Check an accusation", &["evidence"]),
     ],
     examples: &[
@@ -43,6 +45,8 @@ pub(crate) const HELP: HelpLayout = HelpLayout {
         "cresset-audit replay at.tar ee.tar lu.tar --consortium $ID --html report.html",
         "cresset-audit replay inbox --consortium $ID --since 2026-03 --until 2026-03",
         "cresset-audit watch inbox --consortium $ID --state watch-state --metrics audit.prom",
+        "cresset-audit check at.tar --consortium $ID --rule \"from=AT tlp=amber only-to=LU,DE\"",
+        "cresset-audit check inbox --consortium $ID --sharing AT=sharing.toml --since 2026-03 --until 2026-03",
         "cresset-audit releases at.tar ee.tar lu.tar --consortium $ID --tlp red --unnamed",
         "cresset-audit releases at.tar --consortium $ID --from AT --to EE --since 2026-03 --until 2026-03 --csv",
         "cresset-audit journey 5f0c2a9e-7d41-4b8a-9c35-1e6f0b7a2d48 at.tar ee.tar lu.tar --consortium $ID",
@@ -80,6 +84,11 @@ enum Command {
     /// Checks signatures, new leaves and release decisions. Audiences, receipts and transfers need `replay`.
     /// Exit codes with `--once`: 0 CONSISTENT, 11 STALE, 12 INCOMPLETE, 30 DIVERGED, 40 INVALID; 1 if the watcher itself fails.
     Watch(WatchArgs),
+    /// Check that rules held, such as that TLP:AMBER went only to certain hubs.
+    ///
+    /// Covers deliveries to hubs, attachments, early warnings and transfers. Needs each sender's own bundle.
+    /// Exit codes: 0 HOLDS, 12 UNKNOWN, 14 BROKEN; 20, 30 or 40, as for `replay`, if the records do not verify.
+    Check(CheckArgs),
     /// List the objects that hubs released to each other, and the state of each copy.
     ///
     /// Releases are in the sender's bundle, receipts in the recipient's. The exit code is the verdict, as for `replay`.
@@ -161,8 +170,9 @@ impl Cli {
         match self.command {
             Command::Replay(args) => args.replay_and_write_reports(self.json),
             Command::Watch(args) => args.watch_inboxes(self.json),
+            Command::Check(args) => args.run_check(self.json),
             Command::Releases(args) => args.run_releases_query(self.json),
-            Command::Journey(args) => args.asked.replay_and_print_answer(&AuditQuery::Journey(args.object), self.json),
+            Command::Journey(args) => args.run_journey_query(self.json),
             Command::Transfers(args) => args.run_query_for_period(AuditQuery::Transfers, self.json),
             Command::Matches(args) => args.run_matches_query(self.json),
             Command::Members(args) => args.run_query_for_period(AuditQuery::Members, self.json),
@@ -254,13 +264,6 @@ impl ReplayArgs {
 
         Ok(report.verdict.exit_code_for(self.audit.require))
     }
-}
-
-fn write_output_file(path: &Path, what: &str, text: &str) -> Result<()> {
-    cresset_cli::write_whole_file(path, text.as_bytes(), 0o666)
-        .with_context(|| format!("cannot write `{}`", path.display()))?;
-    eprintln!("Wrote the {what} to {}", std::path::absolute(path).as_deref().unwrap_or(path).display());
-    Ok(())
 }
 
 #[derive(Args)]
@@ -407,151 +410,6 @@ impl WatchArgs {
             previous_status = Some(status);
             std::thread::sleep(SCAN_INTERVAL);
         }
-    }
-}
-
-#[derive(Args)]
-struct ReleasesArgs {
-    #[command(flatten)]
-    filter: ReleaseFilter,
-    /// Only history for new members, with its grant and approval.
-    #[arg(long)]
-    history: bool,
-    #[command(flatten)]
-    asked: CommonQueryArgs,
-}
-
-#[derive(Args)]
-struct JourneyArgs {
-    /// The object, such as the UUID of a MISP event.
-    #[arg(value_name = "UUID", value_parser = ObjectUuid::parse_hyphenated)]
-    object: ObjectUuid,
-    #[command(flatten)]
-    asked: CommonQueryArgs,
-}
-
-#[derive(Args)]
-struct MatchesArgs {
-    #[command(flatten)]
-    filter: MatchFilter,
-    #[command(flatten)]
-    asked: CommonQueryArgs,
-}
-
-#[derive(Args)]
-struct PoliciesArgs {
-    /// List the rules of each policy with their descriptions.
-    #[arg(long)]
-    rules: bool,
-    #[command(flatten)]
-    asked: CommonQueryArgs,
-}
-
-// Options shared by all query commands.
-#[derive(Args)]
-struct CommonQueryArgs {
-    #[command(flatten)]
-    audit: AuditArgs,
-    /// Print every column as CSV; the summary and the evidence go to standard error.
-    #[arg(long)]
-    csv: bool,
-    /// Show what the records claim even if the verdict is INVALID or DIVERGED.
-    #[arg(long)]
-    unverified: bool,
-}
-
-impl ReleasesArgs {
-    fn run_releases_query(self, json: bool) -> Result<u8> {
-        let Self { mut filter, history, mut asked } = self;
-        filter.period = asked.audit.period();
-        let ReleaseFilter { from, to, .. } = &filter;
-
-        // Require each sender's own bundle, so that a missing bundle is not mistaken for "nothing was released".
-        asked.audit.terms.hub.extend(from.iter().cloned());
-
-        // A bundle that was limited to one recipient must not be accepted for a query about another.
-        let concerning = &mut asked.audit.concerning;
-        if !concerning.is_empty() && (from.is_empty() || from.iter().any(|hub| !concerning.contains(hub))) {
-            concerning.extend(to.iter().filter(|hub| !concerning.contains(hub)).cloned().collect::<Vec<_>>());
-        }
-
-        let query = if history { AuditQuery::History(filter) } else { AuditQuery::Releases(filter) };
-        asked.replay_and_print_answer(&query, json)
-    }
-}
-
-impl MatchesArgs {
-    fn run_matches_query(self, json: bool) -> Result<u8> {
-        let filter = MatchFilter { period: self.asked.audit.period(), ..self.filter };
-        self.asked.replay_and_print_answer(&AuditQuery::Matches(filter), json)
-    }
-}
-
-impl PoliciesArgs {
-    fn run_policies_query(self, json: bool) -> Result<u8> {
-        let question = if self.rules { AuditQuery::Rules } else { AuditQuery::Policies };
-        let question = question(self.asked.audit.period(), self.asked.audit.terms.hub.clone());
-        self.asked.replay_and_print_answer(&question, json)
-    }
-}
-
-impl CommonQueryArgs {
-    fn run_query_for_period(self, query: fn(Period) -> AuditQuery, json: bool) -> Result<u8> {
-        let question = query(self.audit.period());
-        self.replay_and_print_answer(&question, json)
-    }
-
-    /// Replays the bundles, prints the answer to `question`, and returns the exit code of the verdict.
-    fn replay_and_print_answer(mut self, question: &AuditQuery, json: bool) -> Result<u8> {
-        let format = match (json, self.csv) {
-            (true, true) => {
-                return Err(AuditUsageError::usage("--json and --csv cannot be used together", "choose one").into());
-            }
-            (true, false) => QueryOutputFormat::Json,
-            (false, true) => QueryOutputFormat::Csv,
-            (false, false) => QueryOutputFormat::Table,
-        };
-
-        // A question about the rosters alone can be answered without the hubs' private records.
-        let is_public = question.needs() == RetainedData::Rosters;
-        if self.audit.terms.public_only && !is_public {
-            return Err(AuditUsageError::usage("this question needs private records", "leave out --public-only").into());
-        }
-        self.audit.terms.public_only = is_public;
-
-        let replay = self.audit.replay_bundles(question.needs())?;
-        let answer = question.answer(&replay, self.unverified).map_err(|error| convert_query_to_usage_error(&error))?;
-
-        write_to_buffered_stdout(|out| answer.write(format, out))?;
-
-        // CSV has no place for the summary and the evidence, so they go to stderr.
-        if format == QueryOutputFormat::Csv {
-            eprint!("{}", answer.remarks());
-        }
-        Ok(replay.report.verdict.exit_code_for(self.audit.require))
-    }
-}
-
-/// Adds a hint and an exit code to the error of a query.
-fn convert_query_to_usage_error(error: &AuditQueryError) -> AuditUsageError {
-    match error {
-        AuditQueryError::UnknownObject(cause) => {
-            AuditUsageError::not_found(cause, "check the UUID, and add its owner's bundle for the time of its release")
-        }
-        _ => AuditUsageError::usage(&error.to_string(), "name a hub by its country code or its domain"),
-    }
-}
-
-fn print(text: &str) -> Result<()> {
-    write_to_buffered_stdout(|out| out.write_all(text.as_bytes()))
-}
-
-fn write_to_buffered_stdout(write: impl FnOnce(&mut dyn Write) -> std::io::Result<()>) -> Result<()> {
-    let mut out = BufWriter::new(std::io::stdout().lock());
-    match write(&mut out).and_then(|()| out.flush()) {
-        // A reader such as `head` closed the pipe. Ignore that, so that the exit code still reports the verdict.
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        other => other.context("cannot write to stdout"),
     }
 }
 

@@ -1,13 +1,17 @@
 //! Collects a log's releases and events for the query commands. Unlike the report's object histories, they have no size limit.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use cresset_policy::decision::Outcome as Decided;
 use cresset_policy::history::HistoryRecord;
+use cresset_policy::input::Sector;
 use cresset_policy::plan::approval::Approval;
-use cresset_policy::{Interventions, ReleaseAudit};
+use cresset_policy::sharing::OPERATORS;
+use cresset_policy::{HubPrincipal, Interventions, ReleaseAudit};
 use cresset_protocol::ids::{HubId, LogId, ObjectUuid, ObjectVersion};
+use cresset_protocol::log::alert::{AlertShare, AlertStep};
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::private::ReleaseShare;
 use cresset_protocol::log::public::EraseCause;
@@ -33,6 +37,9 @@ pub enum RetainedData {
 /// A set of hubs, shared because many releases have the same recipients.
 pub(crate) type SharedHubSet = Rc<BTreeSet<HubId>>;
 
+/// One version of an object.
+pub(crate) type VersionKey = (ObjectUuid, ObjectVersion);
+
 /// One decision to share a version of an object.
 pub(crate) struct ReleaseFacts {
     pub(crate) leaf: u64,
@@ -47,6 +54,10 @@ pub(crate) struct ReleaseFacts {
     /// The hubs that the publisher explicitly named as recipients.
     pub(crate) named: SharedHubSet,
     pub(crate) portions: Vec<ReleasedPortion>,
+    pub(crate) inputs: Rc<ReleaseInputs>,
+    /// Every hub that was decided on, as policy saw it.
+    pub(crate) recipients: Rc<[HubPrincipal]>,
+    pub(crate) approval: Option<Box<Approval>>,
     /// The leaf index of each PUBLISH record, with its TLP label if the bundle contains the record.
     pub(crate) views: Vec<(u64, Option<Tlp>)>,
     pub(crate) reasons: Option<Box<ReleaseReasons>>,
@@ -58,6 +69,11 @@ impl ReleaseFacts {
     /// Whether the release contains only a private-matching message.
     pub(crate) fn is_private_matching_message(&self) -> bool {
         self.message.is_some() && self.portions.iter().all(|portion| portion.tlp == Tlp::AmberStrict)
+    }
+
+    /// Whether somebody other than the publisher approved it.
+    pub(crate) fn has_second_person(&self) -> bool {
+        self.approval.iter().any(|approval| approval.approvers.iter().any(|person| person.user != approval.publisher))
     }
 
     /// The strictest label released to any hub.
@@ -72,6 +88,38 @@ impl ReleaseFacts {
     }
 }
 
+/// What a decision table says about its object as a whole.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ReleaseInputs {
+    /// The label of the top-level unit.
+    pub(crate) container: Tlp,
+    pub(crate) labels: TlpSet,
+    pub(crate) sectors: BTreeSet<Sector>,
+    /// `None` if it was not recorded, because no rule of that time asked for it.
+    pub(crate) source: Option<String>,
+}
+
+impl ReleaseInputs {
+    fn from_table(table: &CheckedDecisionTable<'_>) -> Self {
+        let audit = table.audit;
+        Self {
+            container: audit.container_marking().map_or(Tlp::Red, |container| container.tlp),
+            labels: audit.classes.iter().map(|class| class.tlp).collect(),
+            sectors: audit.classes.iter().flat_map(|class| &class.findings.victim_sectors).copied().collect(),
+            source: audit.situation.object.source.clone().or_else(|| table.has_source.then(|| OPERATORS.to_owned())),
+        }
+    }
+}
+
+/// An early warning that an address outside the consortium accepted.
+pub(crate) struct DeliveredWarning {
+    pub(crate) leaf: u64,
+    pub(crate) time: u64,
+    pub(crate) channel: String,
+    /// `None` if the record cannot be read, and so may be such a delivery.
+    pub(crate) version: Option<VersionKey>,
+}
+
 /// The part of an object that some hubs get.
 pub(crate) struct ReleasedPortion {
     pub(crate) hubs: SharedHubSet,
@@ -81,11 +129,10 @@ pub(crate) struct ReleasedPortion {
     pub(crate) units: u64,
 }
 
-/// The approvals, overrides and rules behind a release.
+/// The overrides and rules behind a release.
 pub(crate) struct ReleaseReasons {
     /// Whether re-evaluation reproduced every logged decision.
     pub(crate) is_confirmed: bool,
-    pub(crate) approval: Option<Approval>,
     pub(crate) overrides: Option<Interventions>,
     /// For each candidate recipient, the policy rules that withheld parts of the object from it.
     pub(crate) withheld: BTreeMap<HubId, BTreeSet<String>>,
@@ -137,7 +184,10 @@ pub(crate) struct RetainedLogRecords {
     pub(crate) releases: Vec<ReleaseFacts>,
     /// Receipts, withdrawals and similar events, keyed by the log of the leaf that they refer to.
     pub(crate) events: BTreeMap<LogId, Vec<LeafEvent>>,
+    pub(crate) warnings: Vec<DeliveredWarning>,
     hub_sets: BTreeSet<SharedHubSet>,
+    inputs: BTreeSet<Rc<ReleaseInputs>>,
+    recipients: BTreeSet<Rc<[HubPrincipal]>>,
     formats: BTreeSet<Rc<str>>,
 }
 
@@ -169,7 +219,9 @@ impl RetainedLogRecords {
         let portions = if share.views == 0 { Vec::new() } else { self.build_portions_per_recipient_group(audit) };
 
         // Many releases name the same recipients, so equal sets share one allocation.
-        let named = intern_hub_set(&mut self.hub_sets, audit.named.clone());
+        let named = intern(&mut self.hub_sets, audit.named.clone());
+        let inputs = intern(&mut self.inputs, ReleaseInputs::from_table(table));
+        let recipients = intern(&mut self.recipients, audit.recipients.clone());
 
         // A release that gives an earlier object to further hubs also records who approved that.
         let history = if audit.is_history() { HistoryRecord::of_table(table.bytes).map(Box::new) } else { None };
@@ -182,6 +234,9 @@ impl RetainedLogRecords {
             units: audit.unit_count(),
             named,
             portions,
+            inputs,
+            recipients,
+            approval: audit.approval.clone().map(Box::new),
             reasons,
             history,
             // These three come from the PUBLISH records that follow the RELEASE.
@@ -202,7 +257,7 @@ impl RetainedLogRecords {
             let runs = audit.units.iter().filter(|run| classes.contains_key(&run.class));
             let units = runs.map(|run| u64::from(run.count)).sum();
             portions.push(ReleasedPortion {
-                hubs: intern_hub_set(&mut self.hub_sets, hubs.into_iter().collect()),
+                hubs: intern(&mut self.hub_sets, hubs.into_iter().collect::<BTreeSet<_>>()),
                 tlp,
                 labels,
                 units,
@@ -228,10 +283,21 @@ impl RetainedLogRecords {
 
             release.views.push((leaf, revealed.map(|(tlp, _)| tlp)));
             if let Some((_, format)) = revealed {
-                self.formats.insert(format.into());
-                release.format = self.formats.get(format).cloned();
+                release.format = Some(intern(&mut self.formats, format));
             }
         }
+    }
+
+    /// Remembers a step of an alert if it is a delivery to the outside, or may be one.
+    pub(crate) fn record_alert_step(&mut self, leaf: u64, time: u64, share: &[u8]) {
+        let (channel, version) = match AlertShare::decode(share) {
+            Ok(AlertShare { step: AlertStep::Delivered, channel, warning, alert, version, .. }) => {
+                (sanitise_for_terminal(&channel.unwrap_or_default()), Some((warning.unwrap_or(alert), version)))
+            }
+            Ok(_) => return,
+            Err(_) => ("unreadable record".to_owned(), None),
+        };
+        self.warnings.push(DeliveredWarning { leaf, time, channel, version });
     }
 
     /// Records an event whose target is in the log `about`.
@@ -244,23 +310,27 @@ impl RetainedLogRecords {
     /// Discards the data of leaves from index `size` on, because no valid checkpoint covers them.
     pub(crate) fn discard_unsigned_records(&mut self, size: u64) {
         self.releases.retain(|release| release.leaf < size);
+        self.warnings.retain(|warning| warning.leaf < size);
         self.events.values_mut().for_each(|events| events.retain(|event| event.leaf < size));
     }
 }
 
-/// Returns the shared copy of `hubs`, adding it to `known` if necessary.
-pub(crate) fn intern_hub_set(known: &mut BTreeSet<SharedHubSet>, hubs: BTreeSet<HubId>) -> SharedHubSet {
-    known.get(&hubs).cloned().unwrap_or_else(|| {
-        let hubs = Rc::new(hubs);
-        known.insert(hubs.clone());
-        hubs
-    })
+/// Returns the shared copy of `value`, adding it to `known` if necessary.
+pub(crate) fn intern<T: Ord + ?Sized>(known: &mut BTreeSet<Rc<T>>, value: impl Borrow<T> + Into<Rc<T>>) -> Rc<T> {
+    if let Some(shared) = known.get(value.borrow()) {
+        return shared.clone();
+    }
+    let shared = value.into();
+    known.insert(shared.clone());
+    shared
 }
 
 pub(crate) struct CheckedDecisionTable<'t> {
     pub(crate) audit: &'t ReleaseAudit,
     pub(crate) bytes: &'t [u8],
     pub(crate) is_confirmed: bool,
+    /// Whether its policy reads the source. A table without one is then about an object of the operators.
+    pub(crate) has_source: bool,
 }
 
 impl ReleaseReasons {
@@ -273,7 +343,6 @@ impl ReleaseReasons {
         };
         Self {
             is_confirmed: table.is_confirmed,
-            approval: audit.approval.clone(),
             overrides: Interventions::of_record(table.bytes),
             withheld: audit.recipients.iter().enumerate().map(|(at, recipient)| (recipient.hub, rules(at))).collect(),
         }
@@ -281,7 +350,7 @@ impl ReleaseReasons {
 }
 
 /// One bit for each label, because a replay holds a set for every release.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TlpSet(u8);
 
 impl TlpSet {

@@ -35,9 +35,14 @@ pub(crate) fn format_rfc3339(seconds: u64) -> String {
 
 const TEXT_CHARS_MAX: usize = 1_000;
 
-/// Formats a count with its noun, like `1 hub` or `2 hubs`.
+/// Formats a count with its noun, like `1 hub`, `2 hubs` or `2 queries`.
 pub(crate) fn format_count(number: u64, noun: &str) -> String {
-    format!("{} {noun}{}", format_thousands(number), if number == 1 { "" } else { "s" })
+    let count = format_thousands(number);
+    match noun.strip_suffix("ry") {
+        _ if number == 1 => format!("1 {noun}"),
+        Some(stem) => format!("{count} {stem}ries"),
+        None => format!("{count} {noun}s"),
+    }
 }
 
 /// Formats a number like `12,345`.

@@ -10,7 +10,7 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::marking::Tlp;
 
-use crate::facts::{LeafEvent, LeafEventKind, ReleaseFacts, TlpSet};
+use crate::facts::{DeliveredWarning, LeafEvent, LeafEventKind, ReleaseFacts, TlpSet};
 use crate::formatting::HubNameTable;
 use crate::log::ReplaysByLog;
 use crate::transfers::TransferLedger;
@@ -34,8 +34,12 @@ pub(crate) struct LogHistory {
     pub(crate) id: LogId,
     pub(crate) hub: HubId,
     /// Whether this log's private records are audited, so that a missing one affects the verdict.
-    is_audited: bool,
-    releases: Vec<ReleaseFacts>,
+    pub(crate) is_audited: bool,
+    pub(crate) is_closed: bool,
+    /// The time of the newest checkpoint in its own bundle.
+    pub(crate) newest: u64,
+    pub(crate) releases: Vec<ReleaseFacts>,
+    pub(crate) warnings: Vec<DeliveredWarning>,
     recipients: RecipientsByView,
     /// The events of all hubs that refer to this log's leaves, sorted by target index.
     events: Vec<LeafEvent>,
@@ -130,7 +134,10 @@ impl AuditHistory {
                 id: log,
                 hub: owner.hub,
                 is_audited: transfers.logs.get(&log).is_some_and(|log| log.is_audited),
+                is_closed: replay.records.closed,
+                newest: replay.newest.0,
                 releases: replay.records.facts.releases,
+                warnings: replay.records.facts.warnings,
                 recipients: replay.records.recipients,
                 events: events.remove(&log).unwrap_or_default(),
             };

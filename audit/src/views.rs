@@ -13,7 +13,7 @@ use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
 use cresset_protocol::object::marking::{Pap, Tlp};
 use cresset_protocol::object::publish_share::PublishShare;
 
-use crate::facts::intern_hub_set;
+use crate::facts::intern;
 use crate::formatting::format_error;
 use crate::verdict::{Findings, Verdict};
 
@@ -180,8 +180,8 @@ impl AudienceChecker {
             return findings.of_leaf(Verdict::Invalid, &self.log, index, message);
         }
 
-        let members = share.members.into_iter().filter(|hub| Some(*hub) != self.origin).collect();
-        let members = intern_hub_set(&mut self.interned, members);
+        let members: BTreeSet<HubId> = share.members.into_iter().filter(|hub| Some(*hub) != self.origin).collect();
+        let members = intern(&mut self.interned, members);
         if *self.grants.entry(share.audience).or_insert_with(|| members.clone()) != members {
             findings.of_leaf(Verdict::Invalid, &self.log, index, "an audience key is granted again, to other hubs");
         }
@@ -205,7 +205,7 @@ impl AudienceChecker {
         }
 
         let possible_recipients =
-            intern_hub_set(&mut self.interned, permitted.iter().flat_map(|view| &view.hubs).copied().collect());
+            intern(&mut self.interned, permitted.iter().flat_map(|view| &view.hubs).copied().collect::<BTreeSet<_>>());
         self.recipients.insert(index, Some(possible_recipients));
 
         if let Some(header) = header {

@@ -338,7 +338,7 @@ fn collect_decision_steps(
 
     // Each person who approved gets a row, dated when they did so.
     let mut steps = Vec::new();
-    if let Some(approval) = &reasons.approval {
+    if let Some(approval) = &release.approval {
         for approver in &approval.approvers {
             let step = new_step(RowKind::Approved, format!("by user {}", approver.user));
             steps.push(JourneyRow { time: approver.at.0, ..step });
@@ -362,7 +362,7 @@ fn describe_decision(release: &ReleaseFacts, reasons: &ReleaseReasons) -> String
         parts.push(format!("history of leaf {}", history.parent.index.0));
         parts.extend(history.scope.approver.map(|approver| format!("approved by user {}", approver.user)));
     }
-    if let Some(approval) = &reasons.approval {
+    if let Some(approval) = &release.approval {
         parts.push(format!("published by user {}", approval.publisher));
     }
     parts.extend(reasons.overrides.map(|overrides| overrides.to_string()));

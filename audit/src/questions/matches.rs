@@ -153,15 +153,8 @@ fn format_summary(
 
 /// Says how many offers, queries, answers and refusals are among `rows`.
 fn format_message_counts(rows: &[MatchRow<'_>]) -> String {
-    let queries = count_messages(rows, MatchKind::Query);
-    format!(
-        "{}, {} {}, {} and {}",
-        format_count(count_messages(rows, MatchKind::Offer), "offer"),
-        format_thousands(queries),
-        if queries == 1 { "query" } else { "queries" },
-        format_count(count_messages(rows, MatchKind::Answer), "answer"),
-        format_count(count_messages(rows, MatchKind::Refusal), "refusal"),
-    )
+    let kinds = [MatchKind::Offer, MatchKind::Query, MatchKind::Answer, MatchKind::Refusal];
+    format_list(kinds.map(|kind| format_count(count_messages(rows, kind), kind.name())))
 }
 
 /// Counts distinct messages. One that went to several hubs has several rows.

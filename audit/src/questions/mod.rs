@@ -3,6 +3,7 @@
 //! Every answer includes the verdict and the logs on which it is based. INVALID or DIVERGED bundles yield no answer unless the
 //! auditor passes `--unverified`; the output is then marked as unverified.
 
+mod check;
 mod journey;
 mod matches;
 mod members;
@@ -20,8 +21,9 @@ use crate::report::Report;
 use crate::verdict::Verdict;
 use output::{QueryEvidence, QueryTable};
 
+pub use self::check::RuleCheck;
 pub use self::matches::MatchFilter;
-pub use self::output::{AuditQueryError, AuditQueryResult, QueryOutputFormat};
+pub use self::output::{AuditQueryError, AuditQueryResult, QueryOutputFormat, RuleOutcome};
 pub use self::releases::ReleaseFilter;
 
 /// A query over the replayed records.
@@ -43,13 +45,17 @@ pub enum AuditQuery {
     Transfers(Period),
     /// The releases that are history for a new member.
     History(ReleaseFilter),
+    /// Whether rules held.
+    Check(RuleCheck),
 }
 
 impl AuditQuery {
     /// Returns the data that a replay must retain to answer this question.
     pub fn needs(&self) -> RetainedData {
         match self {
-            Self::Releases(_) | Self::History(_) | Self::Matches(_) | Self::Transfers(_) => RetainedData::Releases,
+            Self::Releases(_) | Self::History(_) | Self::Check(_) | Self::Matches(_) | Self::Transfers(_) => {
+                RetainedData::Releases
+            }
             Self::Journey(object) => RetainedData::Object(*object),
             Self::Members(_) | Self::Policies(..) | Self::Rules(..) => RetainedData::Rosters,
         }
@@ -82,24 +88,33 @@ impl AuditQuery {
             // Suggest the option only if there are records for it to show.
             let remedy = if history.is_some() { " `--unverified` shows what the records claim." } else { "" };
             let table = QueryTable::empty(format!("No answer: the verdict on these bundles is {verdict}.{remedy}"));
-            return Ok(AuditQueryResult { question: self.name(), is_answered: false, table, evidence });
+            return Ok(AuditQueryResult {
+                question: self.name(),
+                is_answered: false,
+                table,
+                evidence,
+                rules: Vec::new(),
+            });
         };
 
-        // Put any warning about the verdict first, so that it is read before the answer.
-        let mut table = self.build_table(history, report)?;
-        table.summary.insert_str(0, warning_for_verdict(verdict));
-        Ok(AuditQueryResult { question: self.name(), is_answered: true, table, evidence })
+        // Put any warning about the verdict first, so that it is read before the answer. A rule says what it lacks.
+        let (mut table, rules) = self.build_table(history, report)?;
+        if rules.is_empty() || verdict > Verdict::Incomplete {
+            table.summary.insert_str(0, warning_for_verdict(verdict));
+        }
+        Ok(AuditQueryResult { question: self.name(), is_answered: true, table, evidence, rules })
     }
 
-    /// Builds the rows and the summary that answer this question.
+    /// Builds the rows and the summary that answer this question, and the answers about its rules.
     fn build_table<'e>(
         &'e self,
         history: &'e AuditHistory,
         report: &'e Report,
-    ) -> Result<QueryTable<'e>, AuditQueryError> {
+    ) -> Result<(QueryTable<'e>, Vec<RuleOutcome>), AuditQueryError> {
         let table = match self {
             Self::Releases(filter) => releases::build_table(history, filter, report)?,
             Self::History(filter) => releases::build_history_table(history, filter, report)?,
+            Self::Check(check) => return check::build_table(history, check, report),
             Self::Journey(object) => journey::build_table(history, object, report)?,
             Self::Members(period) => members::build_table(history, report, period),
             Self::Policies(period, hubs) => policies::build_table(history, report, period, hubs)?,
@@ -107,12 +122,13 @@ impl AuditQuery {
             Self::Matches(filter) => matches::build_table(history, filter, report)?,
             Self::Transfers(period) => transfers::build_table(history, period, report),
         };
-        Ok(table)
+        Ok((table, Vec::new()))
     }
 
     const fn name(&self) -> &'static str {
         match self {
             Self::Releases(_) | Self::History(_) => "releases",
+            Self::Check(_) => "check",
             Self::Journey(_) => "journey",
             Self::Members(_) => "members",
             Self::Policies(..) => "policies",

@@ -10,6 +10,7 @@ use thiserror::Error;
 use crate::formatting::{format_list, format_rfc3339};
 use crate::history::AuditHistory;
 use crate::report::{ConfirmationSummary, Report};
+use crate::rule::RuleAnswer;
 use crate::verdict::Verdict;
 
 const FORMAT: &str = "cresset-audit-answer/1";
@@ -31,6 +32,24 @@ pub struct AuditQueryResult<'h> {
     pub(super) is_answered: bool,
     pub(super) table: QueryTable<'h>,
     pub(super) evidence: QueryEvidence,
+    /// The answer about each rule of a check. Empty for any other question, and if there is no answer.
+    pub rules: Vec<RuleOutcome>,
+}
+
+/// The answer about one rule.
+#[derive(Clone, Debug, Serialize)]
+pub struct RuleOutcome {
+    /// Its text, or the id of a limit.
+    pub rule: String,
+    pub answer: RuleAnswer,
+    /// The answer in a sentence.
+    pub statement: String,
+    /// The number of exits that break it.
+    pub breaches: u64,
+    /// What could hide a breach, each with its remedy.
+    pub missing: Vec<String>,
+    /// The numbers of exits of each kind, in words.
+    pub checked: String,
 }
 
 impl AuditQueryResult<'_> {
@@ -102,6 +121,9 @@ impl AuditQueryResult<'_> {
         let evidence = serde_json::to_string_pretty(&self.evidence)?.replace('\n', "\n  ");
         writeln!(out, "{{\n  \"format\": \"{FORMAT}\",\n  \"question\": \"{}\",", self.question)?;
         writeln!(out, "  \"answer\": {},\n  \"evidence\": {evidence},", Value::from(self.table.summary.as_str()))?;
+        if !self.rules.is_empty() {
+            writeln!(out, "  \"rules\": {},", serde_json::to_string(&self.rules)?)?;
+        }
         if !self.is_answered {
             return writeln!(out, "  \"rows\": null\n}}");
         }

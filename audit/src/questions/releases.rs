@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::ids::HubId;
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::object::marking::Tlp;
 
 use super::output::{AuditQueryError, QueryTable, Row, RowGenerator, passes_filter, to_time_cell};
+use crate::exits::{ExitList, format_exit_counts};
 use crate::facts::{ReleaseFacts, TlpSet};
 use crate::formatting::{format_count, format_list, format_thousands};
 use crate::history::{AuditHistory, LogHistory, RecipientCopy};
 use crate::report::Report;
+use crate::rule::parse_tlp;
 use crate::titles::ObjectTitles;
 
 const COLUMNS: &[&str] = &[
@@ -84,16 +86,12 @@ impl ReleaseFilter {
     }
 }
 
-fn parse_tlp(text: &str) -> Result<Tlp, &'static str> {
-    Tlp::from_user_input(text).ok_or("expected clear, green, amber, amber+strict or red")
-}
-
 struct SelectedReleases<'h> {
     history: &'h AuditHistory,
     filter: &'h ReleaseFilter,
     from: Vec<HubId>,
     to: Vec<HubId>,
-    releases: Vec<(&'h LogHistory, &'h ReleaseFacts)>,
+    exits: ExitList<'h>,
 }
 
 /// The totals of the selected deliveries.
@@ -113,24 +111,17 @@ pub(super) fn build_table<'h>(
     filter: &'h ReleaseFilter,
     report: &'h Report,
 ) -> Result<QueryTable<'h>, AuditQueryError> {
-    let mut selected = SelectedReleases::new(history, filter)?;
-
-    // Private-matching messages carry no threat intelligence, and have a query of their own.
-    let messages = selected.releases.iter().filter(|(_, release)| release.is_private_matching_message()).count() as u64;
-    selected.releases.retain(|(_, release)| !release.is_private_matching_message());
+    let selected = SelectedReleases::new(history, filter)?;
 
     let mut summary = selected.format_summary(report);
-    if messages > 0 {
-        summary += &format!(
-            "\nNot counted: {} of private matching. See `cresset-audit matches`.",
-            format_count(messages, "message")
-        );
+    if selected.exits.messages > 0 {
+        let messages = format_count(selected.exits.messages, "message");
+        summary += &format!("\nNot counted: {messages} of private matching. See `cresset-audit matches`.");
     }
 
-    let exports = selected.count_exports();
-    if exports > 0 {
-        let exports = format_count(exports, "item");
-        summary += &format!("\nNot counted: {exports} in transfer files. See `cresset-audit transfers`.");
+    if !selected.exits.others.is_empty() {
+        let others = format_exit_counts(selected.exits.others.iter().copied());
+        summary += &format!("\nNot counted: {others}. `cresset-audit check --rule only-to=` lists every exit.");
     }
 
     let main_columns = if report.titles.is_empty() { MAIN_COLUMNS } else { TITLED_COLUMNS };
@@ -150,7 +141,7 @@ pub(super) fn build_history_table<'h>(
     report: &'h Report,
 ) -> Result<QueryTable<'h>, AuditQueryError> {
     let mut selected = SelectedReleases::new(history, filter)?;
-    selected.releases.retain(|(_, release)| release.history.is_some());
+    selected.exits.releases.retain(|(_, release)| release.history.is_some());
     Ok(QueryTable {
         summary: format!("As history: {}", selected.format_summary(report)),
         columns: HISTORY_COLUMNS,
@@ -169,19 +160,13 @@ impl<'h> SelectedReleases<'h> {
         let find = |names| history.names.resolve_names(names).map_err(AuditQueryError::UnknownHub);
         let from = find(&filter.from)?;
         let to = find(&filter.to)?;
-        let mut releases = history.list_audited_releases();
-        releases.retain(|(log, release)| {
-            passes_filter(&from, &log.hub) && filter.period.contains(UnixSeconds(release.time))
-        });
-        Ok(Self { history, filter, from, to, releases })
+        let exits = ExitList::collect(history, &from, &filter.period);
+        Ok(Self { history, filter, from, to, exits })
     }
 
     /// The copies that match the recipient filter, whatever their labels and whether named or not.
     fn recipients_copies(&self) -> impl Iterator<Item = (&'h LogHistory, &'h ReleaseFacts, RecipientCopy<'h>)> {
-        let all = self.releases.iter().flat_map(|&(log, release)| {
-            self.history.list_copies(log, release).into_iter().map(move |holding| (log, release, holding))
-        });
-        all.filter(|(.., holding)| passes_filter(&self.to, &holding.hub))
+        self.exits.deliveries().filter(|(.., copy)| passes_filter(&self.to, &copy.hub))
     }
 
     /// The copies that pass all filters, and so get a row.
@@ -234,13 +219,6 @@ impl<'h> SelectedReleases<'h> {
             }
         }
         DeliveryCounts { named, by_tlp, stricter, objects: objects.len() as u64 }
-    }
-
-    /// Counts what the senders wrote to transfer files in the period. Those records have no labels.
-    fn count_exports(&self) -> u64 {
-        let logs = self.history.transfers.audited_logs().filter(|(_, log)| passes_filter(&self.from, &log.hub));
-        let exports = logs.flat_map(|(_, log)| &log.records.exports);
-        exports.filter(|export| self.filter.period.contains(UnixSeconds(export.time))).count() as u64
     }
 
     /// Says what `senders` gave to whom.

@@ -53,7 +53,9 @@ impl RecordChecker<'_, '_> {
             if table.is_history() {
                 self.check_history_release(current, &evaluation.open.share, table, bytes);
             }
-            let checked = CheckedDecisionTable { audit: table, bytes, is_confirmed: evaluation.decisions.is_some() };
+            let is_confirmed = evaluation.decisions.is_some();
+            let has_source = is_confirmed && policies.engine(&table.bundles).is_ok_and(|engine| engine.reads_source());
+            let checked = CheckedDecisionTable { audit: table, bytes, is_confirmed, has_source };
             self.out.facts.record_release(current.index, current.leaf.time.0, &evaluation.open.share, &checked);
         }
         self.check_import_and_record_release(current, &evaluation, audit);

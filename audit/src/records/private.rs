@@ -101,7 +101,8 @@ impl RecordChecker<'_, '_> {
 
             // A step in the handling of an alert, kept for the alert's timeline.
             RecordKind::AlertAck => {
-                self.out.alerts.decode_and_record_step(current.index, current.leaf.time.0, &opening.share)
+                self.out.alerts.decode_and_record_step(current.index, current.leaf.time.0, &opening.share);
+                self.out.facts.record_alert_step(current.index, current.leaf.time.0, &opening.share);
             }
 
             // A file sent to another consortium.
@@ -109,7 +110,22 @@ impl RecordChecker<'_, '_> {
 
             // A download of a large attachment, which is checked once all logs have been read.
             RecordKind::Fetch => self.record_fetch(current, opening),
-            _ => {}
+
+            // No object leaves by these. A new kind by which one does belongs in `crate::exits`.
+            RecordKind::Genesis
+            | RecordKind::KeyEpoch
+            | RecordKind::Policy
+            | RecordKind::Roster
+            | RecordKind::Heads
+            | RecordKind::Evidence
+            | RecordKind::Close
+            | RecordKind::Continues
+            | RecordKind::Erase
+            | RecordKind::Derive
+            | RecordKind::Sighting
+            | RecordKind::Note
+            | RecordKind::AccessHead
+            | RecordKind::Contacts => {}
         }
 
         // The handlers for Publish, Release and Slot records report a missing auditor-only part themselves.

@@ -15,5 +15,6 @@ mod keys;
 mod omissions;
 mod operations;
 mod replay;
+mod rules;
 mod transfers;
 mod wrong;

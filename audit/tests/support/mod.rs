@@ -53,6 +53,8 @@ pub struct Consortium {
     pub id: ConsortiumId,
     pub officers: Vec<Signer>,
     pub rosters: Vec<SignedRoster>,
+    /// The policy bundles that every export has.
+    pub policies: Vec<PolicyBundle>,
 }
 
 impl Consortium {
@@ -85,7 +87,7 @@ impl Consortium {
             associates: Vec::new(),
         };
         let id = consortium_id(&codec::encode(&body));
-        let mut consortium = Self { id, officers, rosters: Vec::new() };
+        let mut consortium = Self { id, officers, rosters: Vec::new(), policies: vec![PolicyBundle::baseline()] };
         consortium.rosters.push(consortium.sign(&body, 3));
         consortium
     }
@@ -167,8 +169,7 @@ impl Consortium {
                 files.insert(path, codec::encode(roster));
             }
         }
-        let policy = PolicyBundle::baseline();
-        files.insert(policy_path(&policy.digest()), policy.to_bytes());
+        files.extend(self.policies.iter().map(|policy| (policy_path(&policy.digest()), policy.to_bytes())));
         for (log, size, own) in logs {
             log.files(*size, *own, &mut files);
         }

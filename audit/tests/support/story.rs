@@ -315,7 +315,17 @@ pub struct Event<'e> {
 }
 
 pub fn plan_event(engine: &Engine, roster: &VerifiedRoster, event: &Event<'_>) -> ReleasePlan {
-    let recipients: Vec<Recipient> = roster
+    plan_event_with(engine, roster, event, |_, _| ())
+}
+
+/// Like `plan_event`, after `change` has added to what the publisher knows.
+pub fn plan_event_with(
+    engine: &Engine,
+    roster: &VerifiedRoster,
+    event: &Event<'_>,
+    change: impl FnOnce(&mut ReleaseOrigin, &mut [Recipient]),
+) -> ReleasePlan {
+    let mut recipients: Vec<Recipient> = roster
         .hubs()
         .iter()
         .map(|hub| Recipient {
@@ -350,7 +360,7 @@ pub fn plan_event(engine: &Engine, roster: &VerifiedRoster, event: &Event<'_>) -
         native_digest: [2; 32],
     };
     let addressing = Addressing { to: event.named.iter().copied().map(hub_id).collect(), ..Addressing::default() };
-    let origin = ReleaseOrigin {
+    let mut origin = ReleaseOrigin {
         source: None,
         sectors: Default::default(),
         hub: hub_id(event.sender as u8),
@@ -358,5 +368,6 @@ pub fn plan_event(engine: &Engine, roster: &VerifiedRoster, event: &Event<'_>) -
         now: UnixSeconds(event.time),
         lane: Lane::Normal,
     };
+    change(&mut origin, &mut recipients);
     plan_release_in(&MispSchema, engine, &object, &recipients, &addressing, &origin).unwrap()
 }

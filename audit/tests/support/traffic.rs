@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use cresset_audit::source::InMemoryBundle;
 use cresset_policy::{DeliveryMode, Engine};
-use cresset_protocol::ids::{Binding, HubId, ObjectUuid, UnixSeconds};
+use cresset_protocol::ids::{Binding, HubId, ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::log::alert::{AlertShare, AlertStep};
 use cresset_protocol::log::bundle::{MANIFEST_PATH, file_digest};
 use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
 use cresset_protocol::log::fetch::FetchShare;
@@ -70,6 +71,10 @@ impl TrafficFixture {
         self.story.logs.iter_mut().for_each(|log| log.clock = Some(UnixSeconds(now)));
     }
 
+    pub fn advance_clocks(&mut self, seconds: u64) {
+        self.set_clocks(self.now + seconds);
+    }
+
     /// Publishes a new object, which every recipient admits a second later.
     pub fn share(&mut self, sender: usize, markings: &[Marking], named: &[u8]) -> SharedTestObject {
         self.objects += 1;
@@ -126,6 +131,23 @@ impl TrafficFixture {
     pub fn serve(&mut self, origin: usize, object: ObjectUuid, hub: usize) {
         let share = FetchShare { kind: KindTag, suite: Suite::Hybrid2026, object, hub: hub_id(hub as u8) };
         self.story.record(origin, LeafKind::Private, &share.to_bytes(), &[]);
+    }
+
+    /// Logs that the webhook `cnw` has accepted an early warning.
+    pub fn deliver_warning(&mut self, sender: usize, warning: ObjectUuid) {
+        let share = AlertShare {
+            kind: KindTag,
+            suite: Suite::Hybrid2026,
+            alert: ObjectUuid([0xa1; 16]),
+            warning: Some(warning),
+            version: ObjectVersion(1),
+            step: AlertStep::Delivered,
+            aware: None,
+            exercise: false,
+            hub: None,
+            channel: Some("cnw".to_owned()),
+        };
+        self.story.record(sender, LeafKind::Private, &share.to_bytes(), &[]);
     }
 
     /// Every hub adopts the newest roster and records it in its log.

@@ -32,9 +32,9 @@ fn who_asked_whom_is_listed_apart_from_what_was_shared() {
     months.traffic.set_clocks(time("2027-04-05T08:00:00Z"));
     send(&mut months, (AT, &[EE, LU]), "offer", 32, Tlp::AmberStrict);
     for padded_count in [64, 512] {
-        months.traffic.set_clocks(months.traffic.now + 1);
+        months.traffic.advance_clocks(1);
         send(&mut months, (EE, &[AT, LU]), "query", padded_count, Tlp::AmberStrict);
-        months.traffic.set_clocks(months.traffic.now + 1);
+        months.traffic.advance_clocks(1);
         send(&mut months, (AT, &[EE]), "answer", padded_count, Tlp::AmberStrict);
     }
     months.traffic.set_clocks(time("2027-04-06"));

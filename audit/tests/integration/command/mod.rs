@@ -3,6 +3,7 @@
 
 mod alerts;
 mod archives;
+mod check;
 mod confirmation;
 mod directories;
 mod matches;

@@ -1,5 +1,6 @@
 //! A fixture with several months of traffic between four hubs, as archives on disk.
 
+use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 
 use assert_cmd::Command;
@@ -18,15 +19,34 @@ pub(crate) const FI: usize = 3;
 /// Text that is a formula to a spreadsheet and markup to a browser.
 pub(crate) const GROUND: &str = "=court order <script>7/27</script>";
 
-pub(crate) struct ArchivesFixture {
+/// Four hubs, and a directory for their archives.
+pub(crate) struct Archives {
     pub(crate) traffic: TrafficFixture,
+    directory: tempfile::TempDir,
+}
+
+pub(crate) struct ArchivesFixture {
+    archives: Archives,
     /// From AT in February: GREEN for all.
     pub(crate) february: SharedTestObject,
     /// From AT in March: GREEN for all, AMBER and RED for LU. Withdrawn in April: LU destroys it, EE keeps it, FI says nothing.
     pub(crate) march: SharedTestObject,
     /// From AT in March: AMBER for FI.
     pub(crate) for_finland: SharedTestObject,
-    directory: tempfile::TempDir,
+}
+
+impl Deref for ArchivesFixture {
+    type Target = Archives;
+
+    fn deref(&self) -> &Archives {
+        &self.archives
+    }
+}
+
+impl DerefMut for ArchivesFixture {
+    fn deref_mut(&mut self) -> &mut Archives {
+        &mut self.archives
+    }
 }
 
 pub(crate) struct Run {
@@ -60,10 +80,22 @@ impl ArchivesFixture {
         traffic.destroy_own(&march);
         traffic.destroy(&march, LU, None);
         traffic.destroy(&march, EE, Some(GROUND));
-        traffic.heartbeat();
-        let months = Self { traffic, february, march, for_finland, directory: tempfile::tempdir().unwrap() };
-        (0..4).for_each(|hub| months.write(&COUNTRIES[hub].to_lowercase(), &months.traffic.export(hub)));
-        months
+
+        let mut archives = Archives::of(traffic);
+        archives.export_all();
+        Self { archives, february, march, for_finland }
+    }
+}
+
+impl Archives {
+    pub(crate) fn of(traffic: TrafficFixture) -> Self {
+        Self { traffic, directory: tempfile::tempdir().unwrap() }
+    }
+
+    /// Lets the hubs confirm each other, and writes their four archives.
+    pub(crate) fn export_all(&mut self) {
+        self.traffic.heartbeat();
+        (0..4).for_each(|hub| self.write(&COUNTRIES[hub].to_lowercase(), &self.traffic.export(hub)));
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -76,10 +108,15 @@ impl ArchivesFixture {
 
     /// Runs a command line with the consortium id. `ALL` stands for the four archives.
     pub(crate) fn run(&self, line: &str) -> Run {
+        self.run_with(line, &[])
+    }
+
+    /// Like `run`, with further arguments that may contain spaces.
+    pub(crate) fn run_with(&self, line: &str, arguments: &[&str]) -> Run {
         let line = line.replace("ALL", "at.tar lu.tar ee.tar fi.tar");
         let line = format!("{line} --consortium {}", self.traffic.story.consortium.id);
         let mut command = Command::cargo_bin("cresset-audit").unwrap();
-        let run = Run::of(command.current_dir(self.directory.path()).args(line.split(' ')));
+        let run = Run::of(command.current_dir(self.directory.path()).args(line.split(' ')).args(arguments));
         if let Some(arguments) = line.strip_prefix("replay ") {
             crate::support::second::compare_command(self.directory.path(), arguments, run.code);
         }

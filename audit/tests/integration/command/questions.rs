@@ -112,7 +112,7 @@ fn a_bundle_from_before_the_withdrawal_accuses_nobody() {
     let shared = months.traffic.share(AT, &[Marking::new(Tlp::Green)], &[]);
     months.traffic.heartbeat();
     months.write("lu", &months.traffic.export(LU));
-    months.traffic.set_clocks(months.traffic.now + 60);
+    months.traffic.advance_clocks(60);
     months.traffic.withdraw(&shared, WithdrawReason::Error, "false positive");
     months.traffic.story.logs[AT].checkpoint();
     months.write("at", &months.traffic.export(AT));

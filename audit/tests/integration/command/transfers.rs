@@ -56,7 +56,7 @@ fn an_object_and_its_withdrawal_are_followed_across() {
     let left = north("transfers north.tar --json").expect(0, &["1 object and 1 withdrawal, in 2 files"]);
     let expected = ["left LU south 1 object FI null null", "left LU south 2 withdrawal null null personal-data"];
     assert_eq!(left.rows(&columns), expected);
-    north("releases north.tar").expect(0, &["Not counted: 2 items in transfer files"]);
+    north("releases north.tar").expect(0, &["Not counted: 1 transfer."]);
     let arrived = south("transfers south.tar --partner-bundle north.tar --json");
     let arrived = arrived.expect(0, &["The partner's Transfer records list every import."]);
     assert_eq!(arrived.rows(&columns), ["arrived LU north 1 object FI verified personal-data"]);
