@@ -11,11 +11,10 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
-use cresset_audit::flip::{FlipTestPlan, flip_test};
 use cresset_audit::keys::policy_lines;
 use cresset_audit::questions::AuditQuery;
-use cresset_audit::replay::{ReplayRequest, RetainedData, replay};
-use cresset_audit::source::{BundleSource, DirectoryBundle};
+use cresset_audit::replay::RetainedData;
+use cresset_audit::source::DirectoryBundle;
 use cresset_audit::timestamps::{self, TimestampAuthorities, TimestampsError};
 use cresset_audit::verdict::Verdict;
 use cresset_audit::watch::{WatchLimits, WatchStatus, Watcher, replace_file};
@@ -28,8 +27,7 @@ use serde_json::json;
 
 use crate::locate::{AuditUsageError, open_bundle_source};
 use audit_args::{
-    AuditArgs, DOES_NOT_VERIFY, RequirementArgs, RosterSourceArgs, parse_or_read_consortium_id,
-    read_file_with_size_limit,
+    AuditArgs, DOES_NOT_VERIFY, RosterSourceArgs, parse_or_read_consortium_id, read_file_with_size_limit,
 };
 use output::{print, write_output_file};
 use questions::{CheckArgs, CommonQueryArgs, JourneyArgs, MatchesArgs, PoliciesArgs, ReleasesArgs};
@@ -125,9 +123,6 @@ enum Command {
     /// Verify proof that a hub signed two different histories of its log.
     #[command(subcommand)]
     Evidence(ForkEvidenceCommand),
-    /// Flip single bits of a bundle, and check that each flip changes the verdict.
-    #[command(hide = true)]
-    FlipTest(FlipTestArgs),
 }
 
 #[derive(Args)]
@@ -155,16 +150,6 @@ struct EvidenceVerifyArgs {
     rosters: RosterSourceArgs,
 }
 
-#[derive(Args)]
-struct FlipTestArgs {
-    /// Bundle archive or directory.
-    bundle: PathBuf,
-    #[command(flatten)]
-    terms: RequirementArgs,
-    #[command(flatten)]
-    plan: FlipTestPlan,
-}
-
 impl Cli {
     pub(crate) fn run_subcommand(self) -> Result<u8> {
         match self.command {
@@ -181,7 +166,6 @@ impl Cli {
             Command::Tiles(args) => args.verify_and_print_result(self.json),
             Command::Keys(args) => args.print_log_keys(self.json),
             Command::Evidence(ForkEvidenceCommand::Verify(args)) => args.verify_and_print_evidence(self.json),
-            Command::FlipTest(args) => args.run_flip_test(),
         }
     }
 }
@@ -208,17 +192,6 @@ impl EvidenceVerifyArgs {
 
         print(&if json { report.to_json() } else { report.to_text() })?;
         Ok(if report.proven { 0 } else { DOES_NOT_VERIFY })
-    }
-}
-
-impl FlipTestArgs {
-    fn run_flip_test(self) -> Result<u8> {
-        let request = self.terms.build_request(Vec::new())?;
-        let mut once = |source: &dyn BundleSource| replay(&ReplayRequest { sources: vec![source], ..request.clone() });
-
-        let report = flip_test(&*open_bundle_source(&self.bundle)?, self.plan, &mut once)?;
-        print(&(serde_json::to_string_pretty(&report)? + "\n"))?;
-        Ok(u8::from(!report.unnoticed.is_empty()))
     }
 }
 

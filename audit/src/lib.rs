@@ -47,7 +47,6 @@ mod events;
 pub mod evidence;
 mod exits;
 mod facts;
-pub mod flip;
 mod formatting;
 pub mod history;
 pub mod journey;

@@ -144,7 +144,7 @@ fn update_progress_bar(bar: &ProgressBar, stage: ReplayStage, done: u64, total: 
 }
 
 impl RequirementArgs {
-    pub(super) fn build_request<'s>(&self, sources: Vec<&'s dyn BundleSource>) -> Result<ReplayRequest<'s>> {
+    fn build_request<'s>(&self, sources: Vec<&'s dyn BundleSource>) -> Result<ReplayRequest<'s>> {
         let demand = match &self.policy {
             Some(path) => ConfirmationRequirement::Policy(WitnessPolicy::parse(&read_policy(path)?)?),
             None => ConfirmationRequirement::Fraction(self.confirmed_by),

@@ -10,6 +10,7 @@ mod coverage;
 mod decisions;
 mod evidence;
 mod fetches;
+mod flip;
 mod history;
 mod keys;
 mod omissions;

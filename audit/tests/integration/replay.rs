@@ -2,13 +2,13 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests fail loudly")]
 
 use cresset_audit::demand::{ConfirmationRequirement, QuorumFraction};
-use cresset_audit::flip::{FlipTestPlan, POSITIONS_PER_FILE, flip_test};
 use cresset_audit::replay::ReplayRequest;
 use cresset_audit::report::Report;
 use cresset_audit::source::BundleSource;
 use cresset_audit::verdict::Verdict;
 use cresset_protocol::ids::ConsortiumId;
 
+use crate::flip::{FlipTestPlan, POSITIONS_PER_FILE, flip_test};
 use crate::support::replay;
 use crate::support::story::AuditFixture;
 
@@ -62,7 +62,7 @@ fn every_turned_bit_changes_the_verdict() {
     let bundle = story.export(0);
     let mut once = |source: &dyn BundleSource| audit(vec![source], story.consortium.id);
     let plan = FlipTestPlan { flips: 2_000, per_file: POSITIONS_PER_FILE, seed: 7, resealed: false };
-    let report = flip_test(&bundle, plan, &mut once).unwrap();
+    let report = flip_test(&bundle, plan, &mut once);
     assert!(report.flips >= 2_000 && report.flips >= report.files * 40, "{report:?}");
     assert_eq!(report.unnoticed, [], "{report:?}");
 }
@@ -77,7 +77,7 @@ mod slow {
         let bundle = story.export(0);
         let mut once = |source: &dyn BundleSource| audit(vec![source], story.consortium.id);
         let plan = FlipTestPlan { flips: 0, per_file: 8, seed: 11, resealed: true };
-        let report = flip_test(&bundle, plan, &mut once).unwrap();
+        let report = flip_test(&bundle, plan, &mut once);
         assert_eq!(report.unnoticed, [], "{report:?}");
     }
 

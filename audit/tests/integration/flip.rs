@@ -5,76 +5,61 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::limits::BUNDLE_FILES_MAX;
 use cresset_protocol::log::bundle::{BundleManifest, BundledFile, MANIFEST_PATH};
 use cresset_protocol::log::bundle_signature::SIGNATURE_PATH;
-use serde::Serialize;
-use thiserror::Error;
 
-use crate::report::Report;
-use crate::source::{BundleSource, InMemoryBundle, SourceError};
-use crate::verdict::Verdict;
+use cresset_audit::report::Report;
+use cresset_audit::source::{BundleSource, InMemoryBundle};
+use cresset_audit::verdict::Verdict;
 
 /// Default number of positions to flip in each file, in addition to its first and last byte.
-pub const POSITIONS_PER_FILE: u64 = 50;
+pub(crate) const POSITIONS_PER_FILE: u64 = 50;
 /// Maximum bundle size. The test holds the whole bundle in memory.
 const BUNDLE_BYTES_MAX: usize = 1 << 30;
 
 /// The parameters of a bit-flip test.
-#[derive(Clone, Copy, Debug, clap::Args)]
-pub struct FlipTestPlan {
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FlipTestPlan {
     /// Minimum number of bits to flip.
-    #[arg(long, default_value_t = 2_000)]
-    pub flips: u64,
+    pub(crate) flips: u64,
     /// Positions to flip in each file, in addition to its first and last byte.
-    #[arg(long, default_value_t = POSITIONS_PER_FILE)]
-    pub per_file: u64,
+    pub(crate) per_file: u64,
     /// Seed for the random positions.
-    #[arg(long, default_value_t = 1)]
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// Update the manifest after each flip, so that only content checks can detect it.
-    #[arg(long)]
-    pub resealed: bool,
+    pub(crate) resealed: bool,
 }
 
 /// The result of a bit-flip test.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct FlipReport {
-    /// Verdict on the untouched bundle.
-    pub untouched: &'static str,
-    /// The report digest of the untouched bundle, which was identical in two replays.
-    pub result: String,
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FlipReport {
     /// The number of files in the bundle, including the manifest.
-    pub files: u64,
+    pub(crate) files: u64,
     /// The number of bits flipped, one per replay.
-    pub flips: u64,
-    /// How often each verdict occurred for the damaged bundles.
-    pub verdicts: BTreeMap<&'static str, u64>,
+    pub(crate) flips: u64,
     /// Positions whose damage did not change the verdict.
-    pub unnoticed: Vec<BitFlip>,
+    pub(crate) unnoticed: Vec<BitFlip>,
 }
 
 /// The position of a flipped bit.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct BitFlip {
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BitFlip {
     /// The path of the file.
-    pub path: String,
+    pub(crate) path: String,
     /// The byte offset in the file.
-    pub offset: u64,
+    pub(crate) offset: u64,
     /// The bit number; 0 is the least significant.
-    pub bit: u8,
+    pub(crate) bit: u8,
 }
 
 /// Tests the audit itself: changing a single bit of a hub's export (bundle) must change the verdict.
-/// Runs the audit, `replay`, twice on the untouched bundle and then once for every flip. Returns how often
-/// each verdict occurred, and which flips went unnoticed.
-///
-/// # Errors
-/// Returns a [`FlipError`] if the bundle is unreadable or already invalid, or if the two unmodified replays differ.
-pub fn flip_test(
+/// Runs the audit, `replay`, twice on the untouched bundle and then once for every flip. Returns the flips that
+/// went unnoticed.
+pub(crate) fn flip_test(
     source: &dyn BundleSource,
     plan: FlipTestPlan,
     replay: &mut dyn FnMut(&dyn BundleSource) -> Report,
-) -> Result<FlipReport, FlipError> {
+) -> FlipReport {
     // Work on a copy in memory. The two extra files are the manifest (the list of file hashes) and its signature.
-    let mut memory = InMemoryBundle::load(source, BUNDLE_FILES_MAX + 2, BUNDLE_BYTES_MAX)?;
+    let mut memory = InMemoryBundle::load(source, BUNDLE_FILES_MAX + 2, BUNDLE_BYTES_MAX).unwrap();
     if plan.resealed {
         // Resealing imitates a forger who also corrects the hash in the manifest. The manifest's signature would
         // detect every such change and leave the content checks untested, so remove it.
@@ -83,15 +68,10 @@ pub fn flip_test(
 
     // A changed verdict means something only if this one can get worse, and is reproducible.
     let untouched = replay(&memory);
-    if untouched.verdict == Verdict::Invalid {
-        return Err(FlipError::Invalid);
-    }
-    if replay(&memory).digest() != untouched.digest() {
-        return Err(FlipError::Undetermined);
-    }
+    assert_ne!(untouched.verdict, Verdict::Invalid);
+    assert_eq!(replay(&memory).digest(), untouched.digest());
 
     // Flip one bit at a time. A flip that leaves the verdict unchanged went unnoticed.
-    let mut verdicts = BTreeMap::new();
     let mut unnoticed = Vec::new();
     let mut flips = 0;
     for flip in choose_flips(&memory, plan) {
@@ -101,7 +81,6 @@ pub fn flip_test(
         let verdict = replay(&memory).verdict;
         memory.0.extend(originals);
 
-        *verdicts.entry(verdict.name()).or_default() += 1;
         flips += 1;
         if verdict == untouched.verdict {
             unnoticed.push(flip);
@@ -109,8 +88,7 @@ pub fn flip_test(
     }
 
     let files = memory.0.len() as u64;
-    let result = untouched.digest();
-    Ok(FlipReport { untouched: untouched.verdict.name(), result, files, flips, verdicts, unnoticed })
+    FlipReport { files, flips, unnoticed }
 }
 
 /// Chooses which bits to corrupt when testing that an audit notices damaged files: some in every file, then more
@@ -193,18 +171,4 @@ impl SplitMix {
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         z ^ (z >> 31)
     }
-}
-
-/// An error that prevents a bit-flip test.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum FlipError {
-    /// The bundle cannot be read.
-    #[error(transparent)]
-    Source(#[from] SourceError),
-    /// The untouched bundle is already INVALID, so no flip can worsen the verdict.
-    #[error("the untouched bundle is INVALID; hint: `cresset-audit replay` says why")]
-    Invalid,
-    /// Two replays of the same bytes differ.
-    #[error("two replays of the untouched bundle gave different results")]
-    Undetermined,
 }
