@@ -199,7 +199,10 @@ impl EvidenceVerifyArgs {
 struct ReplayArgs {
     #[command(flatten)]
     audit: AuditArgs,
-    /// Write the readable report to a file.
+    /// Print the full report: every log, each hub's operation, alerts and objects.
+    #[arg(long)]
+    verbose: bool,
+    /// Write the full report to a file.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
     /// Write a summary for decision makers: one printable page that needs no network.
@@ -219,20 +222,22 @@ impl ReplayArgs {
             write_output_file(path, "report", &report.to_text())?;
         }
         if let Some(path) = &self.html {
-            write_output_file(path, "page", &page::render(&replay))?;
+            write_output_file(path, "page", &page::render(&replay, &[]))?;
         }
 
         let verdict_line = || format!("{} result sha256:{}\n", report.verdict, report.digest());
         if json {
             print(&report.to_json())?;
             eprint!("{}", verdict_line());
+        } else if self.verbose {
+            print(&report.to_text())?;
         } else if self.report.is_some() || self.html.is_some() {
             print(&verdict_line())?;
             if report.verdict == Verdict::SignedOnly {
                 eprintln!("{}", report.confirmation_in_words().join("\n"));
             }
         } else {
-            print(&report.to_text())?;
+            print(&report.to_summary())?;
         }
 
         Ok(report.verdict.exit_code_for(self.audit.require))

@@ -1,10 +1,11 @@
 //! The commands that ask a question about replayed bundles.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use cresset_audit::page;
 use cresset_audit::questions::{AuditQuery, AuditQueryError, MatchFilter, QueryOutputFormat, ReleaseFilter, RuleCheck};
 use cresset_audit::replay::RetainedData;
 use cresset_audit::rule::SharingRule;
@@ -15,7 +16,7 @@ use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::log::bundle_signature::Period;
 
 use super::audit_args::{AuditArgs, read_file_with_size_limit};
-use super::output::write_to_buffered_stdout;
+use super::output::{write_output_file, write_to_buffered_stdout};
 use crate::locate::AuditUsageError;
 
 #[derive(Args)]
@@ -26,13 +27,17 @@ pub(super) struct CheckArgs {
     /// Check the limits of a hub's sharing table, as in AT=policy/sharing.toml. Repeatable.
     #[arg(long, value_name = "HUB=FILE")]
     sharing: Vec<String>,
+    /// Also write the printable page of `replay --html`, with the answers at its top.
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
     #[command(flatten)]
     asked: CommonQueryArgs,
 }
 
 impl CheckArgs {
     pub(super) fn run_check(self, json: bool) -> Result<u8> {
-        let Self { rule: mut rules, sharing, mut asked } = self;
+        let Self { rule: mut rules, sharing, html, mut asked } = self;
+        asked.page = html;
         for argument in &sharing {
             rules.extend(read_limits(argument)?);
         }
@@ -116,6 +121,9 @@ pub(super) struct CommonQueryArgs {
     /// Show what the records claim even if the verdict is INVALID or DIVERGED.
     #[arg(long)]
     unverified: bool,
+    /// Where to write the HTML page, if the command offers one.
+    #[arg(skip)]
+    page: Option<PathBuf>,
 }
 
 impl ReleasesArgs {
@@ -186,6 +194,9 @@ impl CommonQueryArgs {
         let replay = self.audit.replay_bundles(question.needs())?;
         let answer = question.answer(&replay, self.unverified).map_err(|error| convert_query_to_usage_error(&error))?;
 
+        if let Some(path) = &self.page {
+            write_output_file(path, "page", &page::render(&replay, &answer.rules))?;
+        }
         write_to_buffered_stdout(|out| answer.write(format, out))?;
 
         // CSV has no place for the summary and the evidence, so they go to stderr.

@@ -237,3 +237,20 @@ pub(super) fn render_items(activity: &SharingActivity<'_>, titles: &ObjectTitles
     latest.truncate(ROWS_MAX);
     ItemsSection { names: &activity.history.names, titles, latest, omitted }.to_string()
 }
+
+#[derive(Template)]
+#[template(path = "approvals.html")]
+struct ApprovalsSection<'a> {
+    names: &'a HubNameTable,
+    latest: Vec<(&'a LogHistory, &'a ReleaseFacts)>,
+    count: u64,
+}
+
+pub(super) fn render_approvals(activity: &SharingActivity<'_>) -> String {
+    let mut latest = activity.history.list_audited_releases();
+    latest.retain(|(_, release)| release.approval.is_some() && activity.period.contains(UnixSeconds(release.time)));
+    let count = latest.len() as u64;
+    latest.reverse();
+    latest.truncate(ROWS_MAX);
+    ApprovalsSection { names: &activity.history.names, latest, count }.to_string()
+}

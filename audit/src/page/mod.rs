@@ -1,5 +1,5 @@
-//! The result as one HTML page for non-technical readers, headed by the verdict with its key figures, findings and
-//! warnings.
+//! The result as one HTML page for non-technical readers, headed by the verdict with its key figures, the rules
+//! that were checked, and the findings.
 //!
 //! It has no script, loads nothing, and prints on A4.
 
@@ -17,8 +17,10 @@ use cresset_protocol::object::marking::Tlp;
 use crate::formatting::{format_count, format_list, sanitise_for_terminal};
 use crate::history::{AuditHistory, CopyState};
 use crate::operations::Notice;
+use crate::questions::RuleOutcome;
 use crate::replay::ReplayOutput;
 use crate::report::Report;
+use crate::rule::RuleAnswer;
 use crate::verdict::Verdict;
 use activity::SharingActivity;
 use text::format_date;
@@ -28,6 +30,7 @@ use text::format_date;
 #[template(path = "page.html")]
 struct AuditPage<'a> {
     report: &'a Report,
+    rules: &'a [RuleOutcome],
     activity: Option<&'a SharingActivity<'a>>,
     style: &'static str,
     consortium: String,
@@ -41,7 +44,7 @@ struct AuditPage<'a> {
 }
 
 /// Renders the page for a replay with [`RetainedData::Releases`](crate::replay::RetainedData::Releases). Omits statistics if verification failed.
-pub fn render(examined: &ReplayOutput) -> String {
+pub fn render(examined: &ReplayOutput, rules: &[RuleOutcome]) -> String {
     let report = &examined.report;
     let history = if report.verdict < Verdict::Diverged { examined.history.as_ref() } else { None };
     let activity = history.and_then(|history| summarise_activity(report, history));
@@ -49,6 +52,7 @@ pub fn render(examined: &ReplayOutput) -> String {
 
     let page = AuditPage {
         report,
+        rules: if report.verdict <= Verdict::Incomplete { rules } else { &[] },
         activity,
         style: include_str!("style.css"),
         consortium: history

@@ -144,8 +144,7 @@ impl AppliedRule<'_> {
 fn list_missing_evidence(check: &RuleCheck, report: &Report) -> Vec<String> {
     let mut missing = Vec::new();
     if report.verdict > Verdict::Recovered && report.verdict.exit_code_for(check.required) != 0 {
-        missing
-            .push(format!("complete and confirmed records: the verdict is {}, for the reasons below", report.verdict));
+        missing.push(format!("complete and confirmed records: the verdict is {}", report.verdict));
     }
     if !report.concerning.is_empty() {
         missing.push("the records that concern other hubs: use whole bundles, without `--concerning`".to_owned());

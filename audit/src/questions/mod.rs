@@ -21,6 +21,7 @@ use crate::report::Report;
 use crate::verdict::Verdict;
 use output::{QueryEvidence, QueryTable};
 
+pub(crate) use self::check::NOT_LOGGED;
 pub use self::check::RuleCheck;
 pub use self::matches::MatchFilter;
 pub use self::output::{AuditQueryError, AuditQueryResult, QueryOutputFormat, RuleOutcome};

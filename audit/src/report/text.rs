@@ -1,21 +1,68 @@
 //! Renders the report as human-readable text.
 
-use std::fmt::Write as _;
-
-use std::fmt;
+use std::collections::BTreeSet;
+use std::fmt::{self, Write as _};
 
 use cresset_protocol::ids::{LogId, ObjectUuid};
 
-use super::{LogReport, Report, RosterReport, ScopeSource};
+use super::{ConfirmationSummary, LogReport, Report, RosterReport, ScopeSource};
 use crate::alerts::{AlertTimeline, format_elapsed};
-use crate::formatting::format_rfc3339;
+use crate::formatting::{format_count, format_list, format_rfc3339};
 use crate::journey::ObjectJourney;
 use crate::records::RecordCounts;
 use crate::suspensions::SuspensionReport;
 use crate::verdict::Finding;
 
 impl Report {
-    /// Renders the report as human-readable text.
+    /// Renders the verdict, what it covers, and the findings. Without findings, that takes at most ten lines.
+    pub fn to_summary(&self) -> String {
+        let mut out = String::new();
+        let _ = self.write_summary(&mut out);
+        out
+    }
+
+    fn write_summary(&self, out: &mut String) -> fmt::Result {
+        writeln!(out, "{}: {}\nresult sha256:{}", self.verdict, self.verdict.words(), self.digest())?;
+
+        if let Some(end) = self.end_of_records() {
+            let hubs: BTreeSet<&String> =
+                self.logs_in_scope().map(|log| log.country.as_ref().unwrap_or(&log.origin)).collect();
+            let releases = self.logs_in_scope().map(|log| log.records.releases_confirmed).sum();
+            writeln!(
+                out,
+                "Logs of {} up to {}{}. The decisions of {} were repeated.",
+                format_list(hubs),
+                format_rfc3339(end),
+                self.format_scope_suffix(),
+                format_count(releases, "release")
+            )?;
+        }
+        if let Some(ConfirmationSummary { rule, remedy: Some(remedy), .. }) = &self.confirmation {
+            writeln!(out, "{rule}\n{remedy}")?;
+        }
+        self.write_findings(out)?;
+
+        let events = self.describe_unusual_events();
+        if !events.is_empty() {
+            writeln!(out, "Worth reading: {events}.")?;
+        }
+        writeln!(out, "`--verbose` shows every log and object, and what this evidence cannot prove.")
+    }
+
+    /// Counts what is no finding, but should not be lost in a summary.
+    fn describe_unusual_events(&self) -> String {
+        let rosters = self.rosters.as_ref();
+        let counts = [
+            (rosters.map_or(0, |rosters| rosters.rescued.len() + rosters.twins.len()), "irregular roster"),
+            (rosters.map_or(0, |rosters| rosters.suspensions.len()), "suspension"),
+            (self.logs.iter().filter(|log| log.departure.is_some()).count(), "departure"),
+            (self.operations.iter().map(|hub| hub.events.len()).sum(), "operational event"),
+        ];
+        let occurred = counts.into_iter().filter(|(count, _)| *count > 0);
+        format_list(occurred.map(|(count, noun)| format_count(count as u64, noun)))
+    }
+
+    /// Renders the full report as human-readable text.
     pub fn to_text(&self) -> String {
         let mut out = String::new();
         let _ = self.write_text(&mut out);

@@ -77,7 +77,7 @@ fn every_report_shows_each_event_once() {
     let bundle = traffic.export(0);
     let request = traffic.story.consortium.request(&[&bundle]);
     let options = ReplayOptions { keep: RetainedData::Releases, ..ReplayOptions::default() };
-    let html = page::render(&examine(&request, &options).unwrap());
+    let html = page::render(&examine(&request, &options).unwrap(), &[]);
     for words in ["new TLS keys, with no overlap", "backup of 1970-01-02", "40 days ahead", "Blocked hub.ee.example"] {
         assert!(report.to_text().contains(words) && html.contains(words), "{words}");
     }

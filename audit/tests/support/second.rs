@@ -49,7 +49,8 @@ pub fn compare_command(directory: &Path, arguments: &str, exit_code: i32) {
     if !is_comparable {
         return;
     }
-    let output = command.current_dir(directory).args(arguments.split(' ')).output().unwrap();
+    let words = arguments.split(' ').filter(|word| *word != "--verbose");
+    let output = command.current_dir(directory).args(words).output().unwrap();
     let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(exit_code), "the verifiers disagree on `{arguments}`:\n{said}");
 }

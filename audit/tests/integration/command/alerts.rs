@@ -56,7 +56,7 @@ fn the_report_shows_how_long_a_warning_took() {
         "Austria delivers the early warning to `<cnw>`",
         "1 older or unreadable alert steps",
     ];
-    let text = months.run("replay ALL").expect(0, &lines).stdout;
+    let text = months.run("replay ALL --verbose").expect(0, &lines).stdout;
     assert!(!text.contains("receives the acknowledgement"), "{text}");
     months.run("replay ALL --html page.html").expect(0, &[]);
     let html = std::fs::read_to_string(months.path("page.html")).unwrap();
@@ -67,7 +67,7 @@ fn the_report_shows_how_long_a_warning_took() {
         steps.iter().map(|step| step["elapsed_s"].as_u64().unwrap()).collect::<Vec<_>>(),
         [600, 725, 4_000, 4_001]
     );
-    let alone = months.run("replay ee.tar").stdout;
+    let alone = months.run("replay ee.tar --verbose").stdout;
     assert!(
         alone.contains("after 12 min 6 s: Estonia receives the acknowledgement of the alert by Austria"),
         "{alone}"

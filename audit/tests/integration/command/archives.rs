@@ -55,10 +55,10 @@ fn a_signature_is_optional_and_a_wrong_one_is_invalid() {
         let mut bundle = months.traffic.export(AT);
         change(&mut bundle);
         months.write("changed", &bundle);
-        months.run("replay changed.tar")
+        months.run("replay changed.tar --verbose")
     };
     replay(&|bundle| drop(bundle.0.remove(SIGNATURE_PATH))).expect(0, &["bytes, not signed"]);
-    months.run("replay changed.tar at.tar").expect(0, &["signed by hub.at.example"]);
+    months.run("replay changed.tar at.tar --verbose").expect(0, &["signed by hub.at.example"]);
     replay(&|bundle| with_manifest(bundle, |manifest| manifest.created.0 += 1))
         .expect(40, &["changed after the export"]);
     replay(&|bundle| sign(bundle, &months.traffic.story.logs[LU], Period::default(), &[]))
@@ -89,7 +89,7 @@ fn a_bundle_of_one_month_is_complete_only_for_that_month() {
     let options = "--since 2027-03-01T00:00:00Z --until 2027-03-31T23:59:59Z";
     months.run("replay march.tar").expect(12, &[options]);
     months
-        .run(&format!("replay march.tar ee.tar {options}"))
+        .run(&format!("replay march.tar ee.tar {options} --verbose"))
         .expect(0, &["Findings\n  NOTICE", "are outside the scope"]);
     months.run("releases march.tar --since 2027-02 --until 2027-03").expect(12, &["INCOMPLETE, there may be more"]);
     let given = months.run(&format!("releases march.tar --to FI --json {options}")).expect(0, &[]);
@@ -124,7 +124,7 @@ fn a_bundle_for_one_hub_is_tested_by_that_hubs_receipts() {
     withhold(&mut months, |index, _| !(view - 2..=view).contains(&index));
     months.write("for-ee", &months.traffic.export_part(AT, Period::default(), &[EE as u8]));
     months.run("replay for-ee.tar").expect(12, &["--concerning hub.ee.example"]);
-    months.run("replay for-ee.tar ee.tar --concerning EE").expect(0, &["The exporting hub chose"]);
+    months.run("replay for-ee.tar ee.tar --concerning EE --verbose").expect(0, &["The exporting hub chose"]);
     months.run("releases for-ee.tar --to FI --concerning FI").expect(12, &["INCOMPLETE"]);
     months.run("releases for-ee.tar --to FI --concerning EE").expect(12, &["INCOMPLETE"]);
 

@@ -16,9 +16,13 @@ fn an_export_right_after_activity_names_the_period_that_is_confirmed() {
     let rule = "2 of 3 other Member States";
     let extent = "for everything logged until 2027-04-04T11:59:59Z";
     let until = "--until 2027-04-04T11:59:59Z";
-    for command in
-        ["replay fresh.tar", "replay fresh.tar --json", "replay fresh.tar --html page.html", "releases fresh.tar"]
-    {
+    months.run("replay fresh.tar").expect(10, &[rule, until]);
+    for command in [
+        "replay fresh.tar --verbose",
+        "replay fresh.tar --json",
+        "replay fresh.tar --html page.html",
+        "releases fresh.tar",
+    ] {
         months.run(command).expect(10, &[rule, extent, until]);
     }
     let page = std::fs::read_to_string(months.path("page.html")).unwrap();
@@ -33,13 +37,13 @@ fn too_few_states_for_a_majority_are_named_as_the_cause() {
     let mut months = ArchivesFixture::pass();
     months.traffic.story.consortium.change(|body| body.hubs[3].status = HubStatus::Suspended);
     months.write("small", &months.traffic.export(AT));
-    months.run("replay small.tar").expect(0, &["WITNESSED", "2 of 2"]);
+    months.run("replay small.tar --verbose").expect(0, &["WITNESSED", "2 of 2"]);
     months.traffic.story.consortium.change(|body| body.hubs[2].status = HubStatus::Suspended);
     months.write("small", &months.traffic.export(AT));
     let told =
         ["this consortium has 1", "has recorded it up to leaf", "A new export does not help", "--confirmed-by any"];
-    months.run("replay small.tar").expect(10, &told);
-    months.run("replay small.tar --confirmed-by any").expect(0, &["1 of 1 other Member States"]);
+    months.run("replay small.tar --verbose").expect(10, &told);
+    months.run("replay small.tar --confirmed-by any --verbose").expect(0, &["1 of 1 other Member States"]);
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn titles_are_shown_as_unverified_text_and_change_no_result() {
     write_with(&months, "titled", AT, &line(&object, TITLE));
     assert_eq!(months.run("replay titled.tar --json").stdout, months.run("replay at.tar --json").stdout);
 
-    months.run("replay titled.tar").expect(0, &[&format!("unverified title: {shown}\n"), "format misp"]);
+    months.run("replay titled.tar --verbose").expect(0, &[&format!("unverified title: {shown}\n"), "format misp"]);
     months.run("releases titled.tar").expect(0, &["UNVERIFIED TITLE", &format!("{shown}\n"), "unverified claims"]);
     months.run("releases titled.tar --csv").expect(0, &[&format!(",misp,\"'{shown}\",WITNESSED")]);
     let facts = "format misp, up to TLP:GREEN, first released at 2027-02-28T23:59:59Z.";

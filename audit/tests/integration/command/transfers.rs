@@ -88,7 +88,7 @@ fn the_partner_s_roster_comes_from_the_auditor_or_the_origin_is_not_checked() {
     let directory = write(&mut bridge);
     let south = |line: &str| run(directory.path(), &bridge.south, line);
     south("replay south.tar").expect(12, &["was NOT checked", "--partner-roster"]);
-    south("replay south.tar --partner-roster north.cbor").expect(0, &["Every origin is verified."]);
+    south("replay south.tar --partner-roster north.cbor --verbose").expect(0, &["Every origin is verified."]);
     assert_eq!(south("transfers south.tar --json").expect(12, &[]).rows(&["origin", "proof"]), ["null NOT checked"]);
     south("transfers south.tar --partner-roster south.tar").expect(1, &["is not a valid roster file"]);
     south("transfers south.tar --partner-bundle south-ee.tar").expect(20, &["which no roster lists as a partner"]);
