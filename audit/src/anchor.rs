@@ -135,7 +135,7 @@ pub(crate) struct Replica<'b> {
 }
 
 impl<'b> Replica<'b> {
-    fn open_tree(&self) -> ReplayedTree<'b> {
+    pub(crate) fn open_tree(&self) -> ReplayedTree<'b> {
         ReplayedTree::new(self.bundle, self.listed.log, self.listed.size)
     }
 

@@ -48,6 +48,8 @@ pub(crate) trait JoinedSource {
     fn listed_paths(&self) -> &BTreeSet<String>;
     fn has_audit_parts(&self, log: &LogId) -> bool;
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BundleReadError>;
+    /// The paths that [`Self::read_unlisted`] finds.
+    fn unlisted_paths(&self) -> BTreeSet<String>;
     fn read_unlisted(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, SourceError>;
 }
 
@@ -227,6 +229,15 @@ impl<'s> Bundle<'s> {
             Err(SourceError::Io { kind: std::io::ErrorKind::NotFound, .. }) => Ok(None),
             content => content.map(Some),
         }
+    }
+
+    /// The sizes at which each log has a time stamp. The manifest does not list those files, so their names are used.
+    pub(crate) fn list_time_stamps(&self) -> Result<BTreeSet<(LogId, TreeSize)>, SourceError> {
+        let paths = match &self.files {
+            Files::Listed(source) => source.paths(2 * BUNDLE_FILES_MAX)?,
+            Files::Joined(source) => source.unlisted_paths(),
+        };
+        Ok(paths.iter().filter_map(|path| cresset_timestamp::parse_response_path(path)).collect())
     }
 
     /// Reads a file and verifies its digest again, since it may have changed. `None` if the manifest does not list it.

@@ -3,6 +3,7 @@
 //! Results go to stdout, diagnostics to stderr.
 
 mod audit_args;
+mod exhibits;
 mod output;
 mod questions;
 
@@ -15,7 +16,7 @@ use cresset_audit::keys::policy_lines;
 use cresset_audit::questions::AuditQuery;
 use cresset_audit::replay::RetainedData;
 use cresset_audit::source::DirectoryBundle;
-use cresset_audit::timestamps::{self, TimestampAuthorities, TimestampsError};
+use cresset_audit::timestamps::{self, TimestampsError};
 use cresset_audit::verdict::Verdict;
 use cresset_audit::watch::{WatchLimits, WatchStatus, Watcher, replace_file};
 use cresset_audit::{evidence, page, static_log};
@@ -27,8 +28,10 @@ use serde_json::json;
 
 use crate::locate::{AuditUsageError, open_bundle_source};
 use audit_args::{
-    AuditArgs, DOES_NOT_VERIFY, RosterSourceArgs, parse_or_read_consortium_id, read_file_with_size_limit,
+    AuditArgs, DOES_NOT_VERIFY, RosterSourceArgs, parse_or_read_consortium_id, read_authorities,
+    read_file_with_size_limit,
 };
+use exhibits::{ProveArgs, VerifyArgs};
 use output::{print, write_output_file};
 use questions::{CheckArgs, CommonQueryArgs, JourneyArgs, MatchesArgs, PoliciesArgs, ReleasesArgs};
 
@@ -36,6 +39,7 @@ pub(crate) const HELP: HelpLayout = HelpLayout {
     groups: &[
         ("Audit a hub", &["replay", "watch", "timestamps", "tiles", "keys"]),
         ("Ask a question", &["check", "releases", "journey", "transfers", "matches", "members", "policies"]),
+        ("Prove one object", &["prove", "verify"]),
         ("Check an accusation", &["evidence"]),
     ],
     examples: &[
@@ -52,6 +56,8 @@ pub(crate) const HELP: HelpLayout = HelpLayout {
         "cresset-audit matches at.tar ee.tar --consortium $ID --holder AT --daily",
         "cresset-audit members at.tar --consortium $ID",
         "cresset-audit policies at.tar --consortium $ID --hub AT --rules",
+        "cresset-audit prove 5f0c2a9e-7d41-4b8a-9c35-1e6f0b7a2d48 at.tar lu.tar --consortium $ID -o case.exhibit",
+        "cresset-audit verify case.exhibit --consortium $ID --authority tsa-root.pem",
         "cresset-audit timestamps at.tar --authority tsa-root.pem",
         "cresset-audit tiles copy/hub-at.example/prov/1 --consortium $ID --roster roster.cbor",
         "cresset-audit keys bundle-at --consortium $ID > witnesses.policy",
@@ -109,6 +115,15 @@ enum Command {
     Members(CommonQueryArgs),
     /// List the policies that each hub had in force.
     Policies(PoliciesArgs),
+    /// Write an exhibit: one file that proves an object's releases, approvals, receipts and withdrawal.
+    ///
+    /// Needs its owner's bundle, and each recipient's for that hub's statements. The exhibit reveals no other object.
+    /// Exit codes: 0 if it is written, 5 if no bundle shows the object; as for `replay` if the records do not verify.
+    Prove(ProveArgs),
+    /// Verify an exhibit, and list what it proves.
+    ///
+    /// Exit codes: 0 PROVEN, 9 NOT PROVEN, 2 if the file is damaged or no exhibit.
+    Verify(VerifyArgs),
     /// Verify a bundle's RFC 3161 time stamps, and list the gaps.
     ///
     /// Exit codes: 0 if every leaf was stamped in time, 12 for gaps, 40 for a time stamp that is damaged or does not match the
@@ -162,6 +177,8 @@ impl Cli {
             Command::Matches(args) => args.run_matches_query(self.json),
             Command::Members(args) => args.run_query_for_period(AuditQuery::Members, self.json),
             Command::Policies(args) => args.run_policies_query(self.json),
+            Command::Prove(args) => args.write_exhibit(self.json),
+            Command::Verify(args) => args.verify_exhibit(self.json),
             Command::Timestamps(args) => args.verify_and_print_result(self.json),
             Command::Tiles(args) => args.verify_and_print_result(self.json),
             Command::Keys(args) => args.print_log_keys(self.json),
@@ -219,10 +236,10 @@ impl ReplayArgs {
         let report = &replay.report;
 
         if let Some(path) = &self.report {
-            write_output_file(path, "report", &report.to_text())?;
+            write_output_file(path, "report", report.to_text())?;
         }
         if let Some(path) = &self.html {
-            write_output_file(path, "page", &page::render(&replay, &[]))?;
+            write_output_file(path, "page", page::render(&replay, &[]))?;
         }
 
         let verdict_line = || format!("{} result sha256:{}\n", report.verdict, report.digest());
@@ -279,9 +296,6 @@ impl VerifyTilesArgs {
     }
 }
 
-/// Maximum size of the certificate file. A system's whole trust store has about 250 kB.
-const AUTHORITIES_BYTES_MAX: usize = 4 << 20;
-
 #[derive(Args)]
 struct TimestampsArgs {
     /// Bundle archive or directory.
@@ -297,13 +311,7 @@ struct TimestampsArgs {
 impl TimestampsArgs {
     /// Verifies the bundle's time stamps, prints the result, and returns the exit code.
     fn verify_and_print_result(self, json: bool) -> Result<u8> {
-        let certificates = read_file_with_size_limit(&self.authority, AUTHORITIES_BYTES_MAX)?;
-        let Some(authorities) = TimestampAuthorities::parse(&certificates) else {
-            let cause = format!("`{}` contains no valid certificate", self.authority.display());
-            let hint = "get the time-stamp authority's certificate, or its CA's, in PEM or DER";
-            return Err(AuditUsageError::usage(&cause, hint).into());
-        };
-
+        let authorities = read_authorities(&self.authority)?;
         let result = match timestamps::verify(&*open_bundle_source(&self.bundle)?, &authorities, self.within) {
             Err(TimestampsError::Bundle(fault)) => return Err(AuditUsageError::unreadable(&self.bundle, &fault).into()),
             other => other?,

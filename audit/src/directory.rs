@@ -103,7 +103,10 @@ impl JoinedFiles {
             self.add_listed_files(&part.path, archive, bundle)?;
 
             for path in archive.paths(usize::MAX)? {
-                if path == TITLES_PATH || path.starts_with(PARTNERS_DIRECTORY) {
+                if [TITLES_PATH, PARTNERS_DIRECTORY, cresset_timestamp::DIRECTORY]
+                    .iter()
+                    .any(|name| path.starts_with(name))
+                {
                     self.unlisted.insert(path, part.path.clone());
                 }
             }
@@ -206,6 +209,10 @@ impl JoinedSource for JoinedFiles {
             Some(log) => log.read(in_log),
             None => Ok(None),
         }
+    }
+
+    fn unlisted_paths(&self) -> BTreeSet<String> {
+        self.unlisted.keys().cloned().collect()
     }
 
     fn read_unlisted(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, SourceError> {

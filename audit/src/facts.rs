@@ -142,7 +142,8 @@ pub(crate) struct ReleaseReasons {
 pub(crate) struct LeafEvent {
     pub(crate) target: u64,
     pub(crate) by: HubId,
-    /// The index of the leaf in the log of `by` that records the event.
+    /// The log of `by` that records the event, and the index of that leaf.
+    pub(crate) log: LogId,
     pub(crate) leaf: u64,
     pub(crate) time: u64,
     pub(crate) kind: LeafEventKind,

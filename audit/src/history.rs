@@ -308,7 +308,7 @@ fn take_events_by_target_log(replays: &mut ReplaysByLog) -> BTreeMap<LogId, Vec<
 }
 
 /// Whether an event only says that a later version restricts a view (`protocol-spec/13-withdrawal.md`, 13.8).
-fn is_supersession(event: &LeafEvent) -> bool {
+pub(crate) fn is_supersession(event: &LeafEvent) -> bool {
     matches!(&event.kind, LeafEventKind::Withdrawn(WithdrawReason::Error, Some(reason)) if &**reason == "superseded")
 }
 

@@ -45,6 +45,7 @@ pub mod departure;
 mod directory;
 mod events;
 pub mod evidence;
+pub mod exhibit;
 mod exits;
 mod facts;
 mod formatting;

@@ -124,14 +124,14 @@ pub(crate) fn check_and_record_fetches(
             // Queries may use only log entries that the hub has validly signed.
             if leaf < replay.records.signed_size {
                 let kind = LeafEventKind::Served(fetch.hub);
-                events.push((*log, release_log, LeafEvent { target: release, by: owner.hub, leaf, time, kind }));
+                events.push((release_log, LeafEvent { target: release, by: owner.hub, log: *log, leaf, time, kind }));
             }
         }
     }
 
     // The loop above borrows all replays, so the events can be stored only now.
-    for (log, release_log, event) in events {
-        if let Some(replay) = replays.get_mut(&log) {
+    for (release_log, event) in events {
+        if let Some(replay) = replays.get_mut(&event.log) {
             replay.records.facts.record_event(release_log, event);
         }
     }

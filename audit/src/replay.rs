@@ -325,7 +325,7 @@ fn build_alert_report(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> AlertRe
 /// Opens the hubs' exports (bundles), verifies their files, and returns the intact ones without duplicates. A
 /// damaged bundle is a result of the audit, and is reported in `findings`. One that cannot be read at all is an
 /// error, which identifies it by its position in `sources`, counted from `first`.
-fn open_bundles<'s>(
+pub(crate) fn open_bundles<'s>(
     sources: &[&'s dyn BundleSource],
     first: usize,
     options: &ReplayOptions<'_>,

@@ -1,10 +1,10 @@
 //! RFC 3161 time stamps in a bundle: which leaves an authority has seen in time, and the gaps (`protocol-spec/14-timestamps.md`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
-use cresset_protocol::ids::{LogId, TreeSize};
-use cresset_protocol::limits::{BUNDLE_FILES_MAX, CLOCK_SKEW_SECONDS_MAX};
+use cresset_protocol::ids::TreeSize;
+use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_protocol::log::bundle::{BundledLog, LogPaths, decode_leaves, leaf_bundles};
 use cresset_protocol::log::checkpoint::Checkpoint;
 use cresset_protocol::log::merkle::Frontier;
@@ -101,27 +101,16 @@ pub fn verify(
     within: u64,
 ) -> Result<TimestampAudit, TimestampsError> {
     let bundle = Bundle::open(source)?;
-    let stamped_sizes = list_stamped_sizes(source)?;
+    let stamps = bundle.list_time_stamps()?;
 
     let mut logs = Vec::new();
     for listed in &bundle.manifest().logs {
-        let sizes = stamped_sizes.get(&listed.log).cloned().unwrap_or_default();
+        let sizes = BTreeSet::from_iter(stamps.iter().filter(|(log, _)| *log == listed.log).map(|(_, size)| *size));
         if listed.own || !sizes.is_empty() {
             logs.push(verify_log_timestamps(source, &bundle, listed, sizes, authorities, within)?);
         }
     }
     Ok(TimestampAudit { within, logs })
-}
-
-/// Lists the sizes at which each log has a token. The manifest does not list tokens, so their file names are used.
-fn list_stamped_sizes(source: &dyn BundleSource) -> Result<BTreeMap<LogId, BTreeSet<TreeSize>>, SourceError> {
-    let mut stamped_sizes: BTreeMap<LogId, BTreeSet<TreeSize>> = BTreeMap::new();
-    for path in source.paths(2 * BUNDLE_FILES_MAX)? {
-        if let Some((log, size)) = cresset_timestamp::parse_response_path(&path) {
-            stamped_sizes.entry(log).or_default().insert(size);
-        }
-    }
-    Ok(stamped_sizes)
 }
 
 /// Checks a log's dates against RFC 3161 time stamps (tokens), in which one of the trusted `authorities` attests

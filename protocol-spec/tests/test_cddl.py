@@ -31,6 +31,7 @@ RULES = {
         "request_for_chunks_4_to_7": "attachment-request",
     },
     "envelope": {"headers/*/full": "envelope-header", "headers/*/wire": "wire-header", "headers/*/prefix": "header-prefix"},
+    "exhibit": {"exhibit": "exhibit"},
     "grant": {"full": "envelope-header", "wire": "wire-header", "share": "key-grant-share", "content": "envelope-content"},
     "hello": {
         "dialer/body": "hello-body",

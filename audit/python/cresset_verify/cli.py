@@ -7,7 +7,9 @@ import sys
 from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import Any
 
+from . import exhibit
 from .incremental import VERDICTS, Series
 from .operations import HubOperations
 from .replay import LogSummary, Result, replay
@@ -17,6 +19,7 @@ from .sources import Unreadable, locate
 from .verdict import Fault, Verdict
 
 USAGE_ERROR = 2
+NOT_PROVEN = 9
 FINDINGS_SHOWN = 50
 LAST_DATE = 253_402_207_200
 NOT_CHECKED = "Not checked: that Cedar gives the recorded answers. See README.md for the rest."
@@ -127,6 +130,26 @@ def check_series(options: argparse.Namespace) -> int:
     return worst.exit_code
 
 
+def check_exhibit(options: argparse.Namespace) -> int:
+    try:
+        result: dict[str, Any] = exhibit.verify(exhibit.read(options.bundles[0]), options.consortium)
+    except Unreadable as error:
+        print(f"cresset-verify: {error}", file=sys.stderr)
+        return USAGE_ERROR
+    if options.json:
+        print(json.dumps(result, indent=2))
+    elif result["proven"]:
+        print(f"PROVEN: the hubs have signed these records of the object {result['object']}.")
+        for fact in result["facts"]:
+            version = "" if fact["version"] is None else f", version {fact['version']}"
+            what = "".join(filter(str.isprintable, f"{fact['event']} {fact['detail']}"))
+            print(f"{when(fact['time'])}  {fact['hub']}{version}: {what.rstrip()}")
+        print("This shows what was logged, not that nothing else was. Time stamps were not checked.")
+    else:
+        print(f"NOT PROVEN: {result['reason']}")
+    return 0 if result["proven"] else NOT_PROVEN
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(prog="cresset-verify", description="Verify Cresset audit bundles, offline.")
     add = parser.add_argument
@@ -140,10 +163,17 @@ def main() -> int:
     add("--concerning", metavar="HUB", action="append", default=[], help="accept bundles limited to this hub")
     add("--partner-roster", metavar="FILE", type=roster_file, action="append", default=[], help="to verify imports")
     add("--json", action="store_true", help="print the result as JSON")
+    add("--exhibit", action="store_true", help="check one exhibit in place of bundles, like `cresset-audit verify`")
     add("--incremental", action="store_true", help="check directories of bundles, like `cresset-audit watch --once`")
     add("--now", metavar="TIME", type=point_in_time, help="with --incremental: use this time instead of the clock")
     add("--max-age-hours", metavar="HOURS", type=int, default=3, help="with --incremental: when a hub is overdue")
     options = parser.parse_args()
+    if options.exhibit:
+        others = vars(options).keys() - {"exhibit", "bundles", "consortium", "json"}
+        has_others = any(getattr(options, name) != parser.get_default(name) for name in others)
+        if not options.consortium or len(options.bundles) != 1 or has_others:
+            parser.error("--exhibit needs one file and --consortium, and takes only --json")
+        return check_exhibit(options)
     if options.incremental:
         if not options.consortium or not all(path.is_dir() for path in options.bundles):
             parser.error("--incremental needs --consortium, and directories that hold the bundles")

@@ -63,7 +63,7 @@ def permitted_views(
     engine = cbor.read(str, item.get(0)).removesuffix(history.ENGINE_SUFFIX)
     require(engine.removesuffix(TERMS_SUFFIX) in ENGINES, "the decisions are of an unknown engine", Verdict.INCOMPLETE)
     table = cbor.read(DecisionTable, item)
-    _check_form(table)
+    check_form(table)
     about = table.uuid, table.version, table.bundles
     require(about == (share.uuid, share.version, share.bundles), "table and share are not about the same release")
     require(table.situation.now <= entry.leaf.time + CLOCK_SKEW_SECONDS_MAX, "the decision is dated after its leaf")
@@ -71,7 +71,9 @@ def permitted_views(
     exercise = table.classes[table.runs[0].marking_class].get(EXERCISE) is True
     require(table.situation.exercise == exercise, "the decision and the container differ on exercise data")
     _check_recipients(table, roster, log.manifest.hub)
-    _check_approval(table, item, log.chain.digests)
+    check_approval(table, item)
+    is_known = not table.approval or table.approval.roster_digest in log.chain.digests
+    require(is_known, "approved under a roster of another consortium")
     if table.engine != engine:
         given = (set(_permitted(table, hub)) for hub in range(len(table.recipients)))
         history.check(log, entry, roster, table, item.get(history.EXTENSION_KEY), given)
@@ -81,10 +83,10 @@ def permitted_views(
     require(agreed == ([roster.policy] if roster.policy else []), "the consortium's bundle is not the roster's")
     container, known = label_of(table.classes[table.runs[0].marking_class]).tlp, log.records.containers
     known[share.uuid, share.version] = min(container, known.get((share.uuid, share.version), container))
-    return _views(table)
+    return list_views(table)
 
 
-def _check_form(table: DecisionTable) -> None:
+def check_form(table: DecisionTable) -> None:
     classes, used = range(len(table.classes)), [run.marking_class for run in table.runs]
     answers = [(answer.permit, tuple(answer.rules), tuple(answer.obligations)) for answer in table.answers]
     source = table.situation.facts.source if table.situation.facts else None
@@ -111,14 +113,13 @@ def _check_recipients(table: DecisionTable, roster: RosterBody, own: bytes) -> N
         require(same and hub.status in (ACTIVE, recorded.status), f"{hub.domain} is not recorded as the roster has it")
 
 
-def _check_approval(table: DecisionTable, item: dict[int, object], rosters: set[bytes]) -> None:
+def check_approval(table: DecisionTable, item: dict[int, object]) -> None:
     approval = table.approval
     if approval:
         plan = {key: value for key, value in item.items() if key not in (13, 1000)}
         plan[5] = cbor.read(dict[int, object], item[5]) | {0: 0}
         digest = sha256(label("plan"), approval.roster_digest, approval.content, cbor.encode(plan))
         require(digest == approval.plan, "another plan was approved")
-        require(approval.roster_digest in rosters, "approved under a roster of another consortium")
         require(ascending(approver.user for approver in approval.approvers), "the approvers do not ascend")
     released = (answer for hub in range(len(table.recipients)) for answer in _permitted(table, hub).values())
     if any(SECOND_PERSON in answer.obligations for answer in released):
@@ -133,7 +134,7 @@ def _permitted(table: DecisionTable, hub: int) -> dict[int, Answer]:
     return permitted if table.runs[0].marking_class in permitted else {}
 
 
-def _views(table: DecisionTable) -> list[View]:
+def list_views(table: DecisionTable) -> list[View]:
     audiences: defaultdict[tuple[tuple[int, frozenset[int]], ...], set[bytes]] = defaultdict(set)
     for position, hub in enumerate(table.recipients):
         if permitted := _permitted(table, position):

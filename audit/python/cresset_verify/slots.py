@@ -20,10 +20,10 @@ def statements(share: Slot, audit: bytes) -> list[Statement]:
     require(
         (share.root, share.padded_count) == (Tree(sorted(hashes)).root(), count), "the statements give another slot"
     )
-    return [_statement(item) for item in slot.statements]
+    return [read_statement(item) for item in slot.statements]
 
 
-def _statement(item: list[object]) -> Statement:
+def read_statement(item: list[object]) -> Statement:
     if item[0] == 0:
         return cbor.read(Received, item)
     return cbor.read(Destroyed, item) if item[0] == 1 else cbor.read(Acknowledged, item)

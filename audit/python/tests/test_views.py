@@ -2,10 +2,10 @@
 
 import unittest
 
-from cresset_verify import cbor
+from cresset_verify import cbor, views
 from cresset_verify.shapes import Publish
 
-from . import views
+from .patches import expand_patch
 from .test_vectors import unhex, vector
 
 
@@ -13,6 +13,7 @@ class Views(unittest.TestCase):
     def assert_gives_root(self, payload: str, encoded_share: str) -> None:
         share = cbor.parse(Publish, unhex(encoded_share))
         self.assertEqual(views.root(unhex(payload), share.padded_count), share.object_root)
+        self.assertGreater(views.count_verified_units(unhex(payload), share, share.marking[0]), 0)
 
     def test_every_form_gives_the_root_of_its_share(self) -> None:
         forms = set()
@@ -32,5 +33,5 @@ class Views(unittest.TestCase):
         cases = vector("patch")["cases"]
         self.assertTrue(cases)
         for case in cases:
-            self.assertEqual(views.expand_patch(unhex(case["base"]), unhex(case["patch"])).hex(), case["payload"])
+            self.assertEqual(expand_patch(unhex(case["base"]), unhex(case["patch"])).hex(), case["payload"])
             self.assert_gives_root(case["payload"], case["share"])

@@ -1,4 +1,4 @@
-"""Replays bundles for the tests of `cresset-audit` (audit/tests/support/second.rs), many in one process.
+"""Replays bundles and verifies exhibits for the tests of `cresset-audit` (audit/tests/support/second.rs), many in one process.
 
 A request is a line of JSON followed by the files that it lists. The answer is a line of JSON.
 """
@@ -6,6 +6,7 @@ A request is a line of JSON followed by the files that it lists. The answer is a
 import json
 import sys
 
+from cresset_verify import exhibit
 from cresset_verify.cli import to_json
 from cresset_verify.replay import replay
 from cresset_verify.request import Request
@@ -25,6 +26,14 @@ class InMemory:
 
 while line := sys.stdin.buffer.readline():
     options = json.loads(line)
+    if "exhibit" in options:
+        try:
+            given = exhibit.decode(sys.stdin.buffer.read(options["exhibit"]))
+            answer = exhibit.verify(given, bytes.fromhex(options["consortium"]))
+        except Unreadable:
+            answer = {"proven": False}
+        print(json.dumps(answer), flush=True)
+        continue
     bundles = options.pop("bundles")
     sources = [InMemory({path: sys.stdin.buffer.read(length) for path, length in files}) for files in bundles]
     options["consortium"] = options["consortium"] and bytes.fromhex(options["consortium"])

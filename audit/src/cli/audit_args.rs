@@ -10,6 +10,7 @@ use cresset_audit::evidence::{self, chain_of_any_file};
 use cresset_audit::replay::{PartnerEvidence, ReplayOptions, ReplayOutput, ReplayRequest, RetainedData, examine};
 use cresset_audit::request::ReplayStage;
 use cresset_audit::source::BundleSource;
+use cresset_audit::timestamps::TimestampAuthorities;
 use cresset_audit::verdict::RequiredVerdict;
 use cresset_cli::{FileKind, period};
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
@@ -29,7 +30,7 @@ const ID_FILE_BYTES_MAX: usize = 256;
 pub(super) struct AuditArgs {
     /// Archives or directories that `cresset audit export` wrote, or directories of archives, such as scheduled bundles.
     #[arg(required = true, value_name = "BUNDLE")]
-    bundles: Vec<PathBuf>,
+    pub(super) bundles: Vec<PathBuf>,
     #[command(flatten)]
     pub(super) terms: RequirementArgs,
     /// Start of the audited period: a duration (24h, 7d), a year, month or day (2026-12-01), or a time, in UTC. Earlier private records may be missing.
@@ -56,7 +57,7 @@ pub(super) struct AuditArgs {
 pub(super) struct RequirementArgs {
     /// Consortium id, from a source that you trust: hexadecimal, digits, or a file. Without it the result is UNANCHORED.
     #[arg(long, value_name = "ID", value_parser = parse_or_read_consortium_id)]
-    consortium: Option<ConsortiumId>,
+    pub(super) consortium: Option<ConsortiumId>,
     /// Witness policy (C2SP tlog-policy): which hubs must have confirmed a log.
     #[arg(long, value_name = "FILE", conflicts_with = "confirmed_by")]
     policy: Option<PathBuf>,
@@ -129,7 +130,7 @@ impl AuditArgs {
 }
 
 /// Opens each path as a bundle, and stops at the first failure.
-fn open_bundle_sources(paths: &[PathBuf]) -> Result<Vec<Box<dyn BundleSource>>, AuditUsageError> {
+pub(super) fn open_bundle_sources(paths: &[PathBuf]) -> Result<Vec<Box<dyn BundleSource>>, AuditUsageError> {
     paths.iter().map(|path| open_replay_source(path)).collect()
 }
 
@@ -214,6 +215,16 @@ impl RosterSourceArgs {
         };
         chain.map_err(anyhow::Error::msg).context("the roster does not verify")
     }
+}
+
+/// Maximum size of the certificate file. A system's whole trust store has about 250 kB.
+const AUTHORITIES_BYTES_MAX: usize = 4 << 20;
+
+pub(super) fn read_authorities(path: &Path) -> Result<TimestampAuthorities> {
+    TimestampAuthorities::parse(&read_file_with_size_limit(path, AUTHORITIES_BYTES_MAX)?).ok_or_else(|| {
+        let cause = format!("`{}` contains no valid certificate", path.display());
+        AuditUsageError::usage(&cause, "get the time-stamp authority's certificate, or its CA's, in PEM or DER").into()
+    })
 }
 
 /// Reads a file, and fails if it is larger than `bytes_max`.

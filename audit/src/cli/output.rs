@@ -18,8 +18,8 @@ pub(super) fn write_to_buffered_stdout(write: impl FnOnce(&mut dyn Write) -> std
     }
 }
 
-pub(super) fn write_output_file(path: &Path, what: &str, text: &str) -> Result<()> {
-    cresset_cli::write_whole_file(path, text.as_bytes(), 0o666)
+pub(super) fn write_output_file(path: &Path, what: &str, content: impl AsRef<[u8]>) -> Result<()> {
+    cresset_cli::write_whole_file(path, content.as_ref(), 0o666)
         .with_context(|| format!("cannot write `{}`", path.display()))?;
     eprintln!("Wrote the {what} to {}", std::path::absolute(path).as_deref().unwrap_or(path).display());
     Ok(())

@@ -195,7 +195,7 @@ impl CommonQueryArgs {
         let answer = question.answer(&replay, self.unverified).map_err(|error| convert_query_to_usage_error(&error))?;
 
         if let Some(path) = &self.page {
-            write_output_file(path, "page", &page::render(&replay, &answer.rules))?;
+            write_output_file(path, "page", page::render(&replay, &answer.rules))?;
         }
         write_to_buffered_stdout(|out| answer.write(format, out))?;
 

@@ -359,9 +359,10 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         if let Some(owner) = &self.owner
             && self.cx.opened.contains(&log)
         {
-            self.out
-                .facts
-                .record_event(log, LeafEvent { target: target.0, by: owner.hub, leaf: current.index, time, kind });
+            self.out.facts.record_event(
+                log,
+                LeafEvent { target: target.0, by: owner.hub, log: self.log, leaf: current.index, time, kind },
+            );
         }
     }
 

@@ -10,6 +10,7 @@ use cresset_audit::demand::{ConfirmationRequirement, QuorumFraction};
 use cresset_audit::replay::ReplayRequest;
 use cresset_audit::report::Report;
 use cresset_audit::source::InMemoryBundle;
+use cresset_protocol::ids::ConsortiumId;
 use serde_json::{Value, json};
 
 /// Identifies the only finding that requires Cedar, which the Python verifier lacks.
@@ -70,6 +71,33 @@ pub fn compare_watch(directory: &Path, arguments: &str, ours: &Value) {
     assert_eq!(summary(&second), summary(ours), "the verifiers disagree:\n{second:#}\n{ours:#}");
 }
 
+/// Asserts that the Python verifier has the exit code of `cresset-audit verify --json`, and proves the same.
+#[track_caller]
+pub fn compare_exhibit_command(file: &Path, consortium: &ConsortiumId, exit_code: i32, ours: &str) {
+    let Some(mut command) = python("cresset_verify") else { return };
+    let output =
+        command.arg(file).args(["--exhibit", "--json", "--consortium", &consortium.to_string()]).output().unwrap();
+    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(exit_code), "the verifiers disagree:\n{said}\n{ours}");
+    if exit_code == 0 {
+        assert_eq!(serde_json::from_str::<Value>(&said).unwrap(), serde_json::from_str::<Value>(ours).unwrap());
+    }
+}
+
+/// What the Python verifier says about the bytes of an exhibit. `None` if it is not available.
+pub fn verify_exhibit(file: &[u8], consortium: &ConsortiumId) -> Option<Value> {
+    let header = json!({ "exhibit": file.len(), "consortium": consortium.to_string() });
+    ask_worker(&[format!("{header}\n").as_bytes(), file].concat())
+}
+
+fn ask_worker(message: &[u8]) -> Option<Value> {
+    let mut worker = WORKER.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
+    worker.0.write_all(message).expect("the Python verifier runs");
+    let mut line = String::new();
+    worker.1.read_line(&mut line).unwrap();
+    Some(serde_json::from_str(&line).expect("the Python verifier answers"))
+}
+
 /// Replays with both verifiers, and asserts that they agree on the verdict and on how far each log is confirmed.
 #[track_caller]
 pub fn replay(request: &ReplayRequest<'_>) -> Report {
@@ -110,7 +138,7 @@ fn second_result(request: &ReplayRequest<'_>) -> Option<Value> {
         // The Python verifier does not read witness policy files.
         ConfirmationRequirement::Policy(_) => return None,
     };
-    let mut worker = WORKER.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
+    WORKER.as_ref()?;
     let bundles: Vec<InMemoryBundle> =
         request.sources.iter().map(|source| InMemoryBundle::load(*source, 1 << 20, 1 << 30).unwrap()).collect();
     let lengths =
@@ -125,8 +153,5 @@ fn second_result(request: &ReplayRequest<'_>) -> Option<Value> {
     });
     let mut message = format!("{header}\n").into_bytes();
     bundles.iter().flat_map(|bundle| bundle.0.values()).for_each(|content| message.extend(content));
-    worker.0.write_all(&message).expect("the Python verifier runs");
-    let mut line = String::new();
-    worker.1.read_line(&mut line).unwrap();
-    Some(serde_json::from_str(&line).expect("the Python verifier answers"))
+    ask_worker(&message)
 }

@@ -45,6 +45,7 @@ pub struct AuditFixture {
     /// The log that decisions and views are written to, and the object that they are about.
     pub sender: usize,
     pub object: ObjectUuid,
+    pub object_root: ObjectRoot,
     /// The media type and padded count that new views state.
     pub format: (&'static str, u64),
     pub origin_proof: Option<OriginProof>,
@@ -80,6 +81,7 @@ impl AuditFixture {
             views: Vec::new(),
             sender: 0,
             object: UUID,
+            object_root: ObjectRoot([5; 32]),
             format: EVENT,
             origin_proof: None,
         }
@@ -179,7 +181,7 @@ impl AuditFixture {
         let object = PublishedObject {
             uuid,
             version: ObjectVersion(1),
-            object_root: ObjectRoot([5; 32]),
+            object_root: self.object_root,
             padded_count: self.format.1,
             media_type: self.format.0.to_owned(),
         };

@@ -6,6 +6,7 @@ mod archives;
 mod check;
 mod confirmation;
 mod directories;
+mod exhibits;
 mod matches;
 mod months;
 mod page;

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use cresset_spec_tests::{text, workspace};
 
-const CHAPTERS: [(&str, &[&str]); 20] = [
+const CHAPTERS: [(&str, &[&str]); 21] = [
     ("00-conventions.md", &[]),
     ("01-overview.md", &[]),
     ("02-log.md", &["log.cddl"]),
@@ -26,6 +26,7 @@ const CHAPTERS: [(&str, &[&str]); 20] = [
     ("19-matching.md", &[]),
     ("20-attachments.md", &["attachment.cddl"]),
     ("23-proposals.md", &["proposals.cddl"]),
+    ("25-exhibits.md", &["exhibit.cddl"]),
     ("README.md", &[]),
 ];
 

@@ -1,16 +1,18 @@
-"""Views (4.3 to 4.5) and patches (24.1), written from the specification to check its vectors. No bundle has any."""
+"""Views (4.3 to 4.5), which exhibits enclose."""
 
 from collections.abc import Callable, Iterator
 from itertools import groupby
 from typing import Any
 
-from cresset_verify import cbor
-from cresset_verify.crypto import label, mac, sha256, u64
-from cresset_verify.tree import leaf_hash, node_hash
-from cresset_verify.verdict import require
+from . import cbor
+from .crypto import label, mac, sha256, u64
+from .shapes import Publish
+from .tree import leaf_hash, node_hash
+from .verdict import Fault, require
 
 FLAT_FULL, EXPLICIT, TREE_FULL, SEEDED = 2, 3, 4, 5
 SYSTEM_LEAVES = 2
+PADDED_COUNT_MAX = 2**26
 
 Map = dict[int, Any]
 Leaves = dict[int, list[Any]]
@@ -134,19 +136,33 @@ def root(payload: bytes, padded_count: int) -> bytes:
     return fold(tree, hash_leaves(leaves, salts) | rest)
 
 
-def expand_patch(base: bytes, payload: bytes) -> bytes:
-    patch = cbor.parse(dict, payload)
-    unused = dict(enumerate(cbor.parse(dict, base)[1]))
-    numbers: dict[int, int] = {}
-    parts = [patch[11]]
-    for is_insert, arguments in patch[12]:
-        if is_insert:
-            parts += arguments
-            continue
-        start, count, number = arguments
-        units = [unused.pop(position) for position in range(start, start + count)]
-        numbers[units[0][3]] = number
-        parts += [cbor.encode(unit | {3: numbers.get(unit[3], unit[3])}) for unit in units]
-    view = b"".join([*parts, patch[13]])
-    require([len(view), sha256(view)] == patch[10], "the patch does not give its target")
-    return view
+def count_verified_units(payload: bytes, share: Publish, tlp: int) -> int:
+    """Verifies a payload against its share, whose label is `tlp`."""
+    count = share.padded_count
+    require(count.bit_count() == 1 and count <= PADDED_COUNT_MAX, "the share has an invalid padded count")
+    view = cbor.parse(dict, payload)
+    try:
+        _check_form(view, range(count), tlp)
+        require(root(payload, count) == share.object_root, "the document is not the one that was published")
+    except (AttributeError, LookupError, TypeError, ValueError, OverflowError, RecursionError) as error:
+        raise Fault("the document is malformed") from error
+    return len(view[1])
+
+
+def _check_form(view: Map, tree: range, tlp: int) -> None:
+    """Checks that all that a payload shows is a leaf of its own in the tree, and so is covered by the root."""
+    proofs = view.keys() - {0, 1}
+    require(len(proofs) == 1 and proofs <= {FLAT_FULL, EXPLICIT, TREE_FULL, SEEDED}, "the document has no single proof")
+    used = list(dict.fromkeys(unit[3] for unit in view[1]))
+    require(used and used == list(range(len(view[0]))), "the document's markings are unused or out of order")
+    require(all(marking[0] <= tlp for marking in view[0]), "the document is marked more strictly than its share")
+
+    if EXPLICIT in view:
+        within = all(0 <= shown[2] < unit[6][2] for unit in view[1] for shown in unit[5])
+        require(within, "an attribute of the document is outside its unit")
+        leaves = open_explicit(view)[0]
+    else:
+        require(all(6 not in unit for unit in view[1]), "the document has openings beside another proof")
+        leaves = open_seeded(view, tree)[0] if SEEDED in view else lay_out(view, b"")
+    content = [index for index in leaves if SYSTEM_LEAVES <= index < len(tree)]
+    require(len(content) == sum(1 + len(unit[5]) for unit in view[1]), "the document's units overlap or leave the tree")
