@@ -17,6 +17,7 @@ pub(super) const PULLED: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/include
                       includeWarninglistHits:0/excludeLocalTags:1";
 
 /// An account at a hub; by default one of its own organisation that publishes.
+#[derive(Clone)]
 pub(crate) struct Client {
     pub(crate) url: String,
     pub(crate) key: String,

@@ -141,6 +141,10 @@ impl MockMispServer {
         self.lock_store().get(uuid).cloned()
     }
 
+    pub(crate) fn events(&self) -> Vec<Value> {
+        self.lock_store().events().cloned().collect()
+    }
+
     pub(crate) fn event_count(&self) -> usize {
         self.lock_store().events().count()
     }

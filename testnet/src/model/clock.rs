@@ -14,6 +14,10 @@ use crate::preload::ShiftedClock;
 
 /// Below the hubs' shortest timeout, because a thread can wake while the others are examined.
 const TICK: Duration = Duration::from_millis(700);
+/// The ticks with which every wait ends. Each lets work go on that has paused for a moment.
+const SHORT_TICKS: u32 = 12;
+/// What a longer wait skips at once before those. Each tick wakes all periodic jobs, which costs more than the hubs' real work.
+const LONG_TICK: Duration = Duration::from_secs(3);
 const BUSY_PAUSE: Duration = Duration::from_millis(2);
 /// Real time after which hubs that are never idle count as stuck.
 const BUSY_MAX: Duration = Duration::from_secs(300);
@@ -22,9 +26,21 @@ const START_DAY: i64 = -60;
 
 pub(super) struct TestClock {
     pub(super) shifted: ShiftedClock,
-    listeners: mpsc::Sender<mpsc::Sender<()>>,
+    waits: mpsc::Sender<Wait>,
     stop: Arc<AtomicBool>,
     ticker: Option<JoinHandle<()>>,
+}
+
+/// Somebody who waits for idle time to pass.
+struct Wait {
+    remaining: Duration,
+    ticks: mpsc::Sender<Progress>,
+}
+
+#[derive(PartialEq, Eq)]
+enum Progress {
+    Waiting,
+    Over,
 }
 
 impl TestClock {
@@ -32,28 +48,29 @@ impl TestClock {
         let shifted = ShiftedClock::create_skippable(directory)?;
         shifted.set_offset_days(START_DAY)?;
 
-        let (listeners, new_listeners) = mpsc::channel();
+        let (waits, new_waits) = mpsc::channel();
         let stop = Arc::new(AtomicBool::new(false));
         let ticker = std::thread::spawn({
             let shifted = shifted.clone();
             let stop = stop.clone();
             move || {
-                if let Err(error) = tick_while_idle(&shifted, &new_listeners, &stop) {
+                if let Err(error) = tick_while_idle(&shifted, &new_waits, &stop) {
                     eprintln!("error: the test clock has stopped: {error:#}");
                 }
             }
         });
-        Ok(Self { shifted, listeners, stop, ticker: Some(ticker) })
+        Ok(Self { shifted, waits, stop, ticker: Some(ticker) })
     }
 
     /// Returns when the hubs have been idle for this long on their clock, with all timers fired and their work done.
     pub(super) fn wait_until_idle(&self, idle_time: Duration) -> Result<()> {
-        let (listener, ticks) = mpsc::channel();
-        self.listeners.send(listener).context("the test clock has stopped")?;
-        for _ in 0..=idle_time.as_millis() / TICK.as_millis() {
-            ticks.recv_timeout(BUSY_MAX).context("the hubs do not become idle")?;
+        let (sender, ticks) = mpsc::channel();
+        self.waits.send(Wait { remaining: idle_time, ticks: sender }).context("the test clock has stopped")?;
+        loop {
+            if ticks.recv_timeout(BUSY_MAX).context("the hubs do not become idle")? == Progress::Over {
+                return Ok(());
+            }
         }
-        Ok(())
     }
 
     /// Moves the wall clock alone.
@@ -69,27 +86,34 @@ impl Drop for TestClock {
     }
 }
 
-/// Skips the clock one tick ahead whenever all processes are idle, and tells the listeners, until `stop` is set.
-fn tick_while_idle(
-    clock: &ShiftedClock,
-    new_listeners: &mpsc::Receiver<mpsc::Sender<()>>,
-    stop: &AtomicBool,
-) -> Result<()> {
+/// Skips the clock one tick ahead whenever all processes are idle, and tells those who wait, until `stop` is set.
+fn tick_while_idle(clock: &ShiftedClock, new_waits: &mpsc::Receiver<Wait>, stop: &AtomicBool) -> Result<()> {
     let mut detector = IdleDetector::new()?;
-    let mut listeners = Vec::new();
+    let mut wait = None::<Wait>;
     while !stop.load(Ordering::Relaxed) {
         std::thread::sleep(BUSY_PAUSE);
         let Some(processes) = detector.list_descendants_if_idle() else { continue };
 
+        // A wait ends while the hubs are idle, so that the test's next request does not meet a tick.
+        wait = wait.or_else(|| new_waits.try_recv().ok());
+        if let Some(ended) = wait.take_if(|wait| wait.remaining.is_zero()) {
+            let _ = ended.ticks.send(Progress::Over);
+            continue;
+        }
+
+        let mut tick = TICK;
+        if let Some(wait) = &mut wait {
+            tick = wait.remaining.saturating_sub(TICK * SHORT_TICKS).clamp(TICK, LONG_TICK);
+            wait.remaining = wait.remaining.saturating_sub(tick);
+            let _ = wait.ticks.send(Progress::Waiting);
+        }
+
         // The signal interrupts each process's sleep, so that it sees the new time.
-        clock.advance_wall_and_monotonic(TICK)?;
+        clock.advance_wall_and_monotonic(tick)?;
         for process in processes.into_iter().filter_map(|id| Pid::from_raw(id.cast_signed())) {
             // It may have ended meanwhile.
             let _ = kill_process(process, Signal::URG);
         }
-
-        listeners.extend(new_listeners.try_iter());
-        listeners.retain(|listener| listener.send(()).is_ok());
     }
     Ok(())
 }

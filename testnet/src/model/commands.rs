@@ -32,7 +32,12 @@ fn commands_of_action(action: &Action) -> &'static [&'static str] {
         Note => &["object note add"],
         CaseEntry => &["case open", "case add"],
         Comment => &["report pin", "report comment"],
-        FalsePositive => &[],
+        FalsePositive | Sighting => &[],
+        Advisory => &["publish"],
+        Inquiry => &["alert ask", "alert answer"],
+        Alert => &["alert send"],
+        AllClear => &["alert clear"],
+        ConfirmDestruction => &["object withdrawals confirm"],
         WithdrawError | WithdrawPersonal => &["withdraw"],
         Erase | EraseAtRecipient | EraseFromCase => &["subject erase"],
     }
@@ -41,10 +46,13 @@ fn commands_of_action(action: &Action) -> &'static [&'static str] {
 fn commands_of_disturbance(disturbance: &Disturbance) -> &'static [&'static str] {
     use Disturbance::*;
     match disturbance {
-        StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => &["run"],
-        RestoreOrigin | RestoreRecipient | RestoreOriginEarly | DeadTokenOrigin | DeadTokenRecipient => {
-            &["hub backup", "hub restore", "hub recover"]
-        }
+        StopOrigin | StopRecipient | CrashOrigin | CrashRecipient | UnsignedOrigin => &["run"],
+        RestoreOrigin
+        | RestoreRecipient
+        | RestoreOriginEarly
+        | RestoreRecipientAlone
+        | DeadTokenOrigin
+        | DeadTokenRecipient => &["hub backup", "hub restore", "hub recover"],
         Review | Refusal => &["policy adopt", "policy rollback", "review approve"],
         Rejection => &["review reject"],
         Approval | ApprovalAfterRestore | Recall | StandingRule => &["policy adopt", "inbox approve"],
@@ -53,7 +61,7 @@ fn commands_of_disturbance(disturbance: &Disturbance) -> &'static [&'static str]
         EmergencyStop => &["sharing stop", "sharing start"],
         BlockOrigin | BlockRecipient => &["peer block", "peer unblock"],
         QuarantineOrigin | BreachOrigin | BreachRecipient => &["peer quarantine"],
-        SuspendOrigin | SuspendRecipient | QuorumSuspendOrigin => &["roster import"],
+        SuspendOrigin | SuspendRecipient | QuorumSuspendOrigin | Regroup => &["roster import"],
         RotateOrigin | RotateRecipient => &["hub renew"],
         LateMember => &["hub init", "hub enrol request", "hub enrol finish", "account add"],
         DaysPass | ClockJumpOrigin | ClockJumpRecipient | FullDiskOrigin | FullDiskRecipient => &[],

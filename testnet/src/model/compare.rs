@@ -14,6 +14,7 @@ use crate::audit;
 const READERS: usize = 4;
 /// The receipts that say "not served".
 const COMPLIANT: [&str; 5] = ["destroyed", "no-copy", "revoked", "scheduled", "awaits-person"];
+const DESTROYED: [&str; 2] = ["destroyed", "no-copy"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FaultKind {
@@ -57,6 +58,8 @@ pub(super) fn find_output_differences(
         }
     }
 
+    views.retain(|view| view.member == Member::Lu || !Output::COPIES.contains(&view.output));
+
     let faults = map_concurrently(READERS, &views, |view| compare_view_with_model(hubs, model, uuids, *view));
     Ok(faults.into_iter().collect::<Result<Vec<_>>>()?.concat())
 }
@@ -72,11 +75,13 @@ fn compare_view_with_model(
 
     let mut faults = Vec::new();
     for state in model.objects.values() {
-        for (marker, content) in state.markers() {
+        for (marker, content) in state.markers().filter(|(_, content)| view.output.is_compared_for(*content)) {
             let expected = view.to_model_reader().map(|reader| model.expected_visibility(state, marker, reader));
             let (kind, verb) = match (expected, shown.contains(&marker)) {
                 (None | Some(Visibility::MustNot), true) => (FaultKind::Leak, "shows"),
-                (Some(Visibility::Must), false) if view.output.must_show_all(content) => (FaultKind::Loss, "lacks"),
+                (Some(Visibility::Must), false) if view.must_show(model, state, marker, content) => {
+                    (FaultKind::Loss, "lacks")
+                }
                 _ => continue,
             };
             faults.push(Fault { object: marker.object, kind, detail: format!("{place} {verb} {content:?} {marker}") });
@@ -101,6 +106,30 @@ pub(super) fn find_receipt_faults(hubs: &Hubs<'_>, model: &Model, uuids: &BTreeM
                 let detail = format!("the receipt of {} is {receipt_state}", to_word(member));
                 faults.push(Fault { object, kind: FaultKind::Receipt, detail });
             }
+        }
+    }
+    Ok(faults)
+}
+
+/// A copy that a person at LU has had destroyed must not be back.
+pub(super) fn find_undestroyed_copies(
+    hubs: &Hubs<'_>,
+    model: &Model,
+    uuids: &BTreeMap<u32, Uuids>,
+) -> Result<Vec<Fault>> {
+    let register = hubs.get_from_control_socket(Member::Lu, "/v1/withdrawals?limit=10000")?;
+
+    let mut faults = Vec::new();
+    for (&object, _) in model.objects.iter().filter(|(_, state)| state.is_destroyed_at_lu()) {
+        // A hub lists only withdrawals of what it has had, and a restore may have taken it back to before that.
+        let uuid = uuids[&object].object.as_deref();
+        let mut received = array_items(&register["received"]);
+        let Some(withdrawal) = received.find(|withdrawal| withdrawal["object"].as_str() == uuid) else { continue };
+
+        let state = withdrawal["here"]["state"].as_str().unwrap_or("missing");
+        if !DESTROYED.contains(&state) {
+            let detail = format!("the copy that LU has destroyed is {state}");
+            faults.push(Fault { object, kind: FaultKind::Receipt, detail });
         }
     }
     Ok(faults)

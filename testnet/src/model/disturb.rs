@@ -8,7 +8,7 @@ use cresset_protocol::sync::heartbeat::SLOT_S;
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::hubs::{Hubs, array_items};
+use super::hubs::{GROUP, Hubs, array_items};
 use super::reference::DAYS_S;
 use super::rules::{self, User};
 use super::step::{Disturbance, Member, to_word};
@@ -24,7 +24,9 @@ forbid (principal, action == Action::"admit", resource) when { resource.tlp != "
 /// How long hubs take to close a time slot, and to back up its openings.
 const SLOT_END: Duration = Duration::from_secs(30);
 /// Longer than a hub collects sightings before it publishes them.
-const SIGHTINGS_DELAY: Duration = Duration::from_secs(15);
+pub(super) const SIGHTINGS_DELAY: Duration = Duration::from_secs(15);
+/// After 30 minutes off, a hub signs only when a majority has confirmed its log (`docs/guides/recovery.md`).
+const LONG_OUTAGE_S: i64 = 40 * 60;
 /// Past every retention period and embargo of the model, but within the hubs' certificates.
 const JUMP_DAYS: i64 = 40;
 /// How long a wrong clock lasts after the last action, so that periodic work meets it.
@@ -46,7 +48,17 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
         // Outages.
         StopOrigin | StopRecipient => hubs.network.stop_hub(member as usize),
         CrashOrigin | CrashRecipient => hubs.network.kill_hub(member as usize),
-        RestoreOrigin | RestoreRecipient | RestoreOriginEarly | DeadTokenOrigin | DeadTokenRecipient => {
+        UnsignedOrigin => {
+            hubs.network.stop_all()?;
+            hubs.clock.advance_wall_clock(LONG_OUTAGE_S)?;
+            hubs.start(&[member])
+        }
+        RestoreOrigin
+        | RestoreRecipient
+        | RestoreOriginEarly
+        | RestoreRecipientAlone
+        | DeadTokenOrigin
+        | DeadTokenRecipient => {
             // Hubs back up private log records at their peers once in each ten-minute slot. Begin a new slot, so that
             // chance does not decide which records are covered.
             advance_clock_to_slot_end(hubs)?;
@@ -81,6 +93,7 @@ pub(super) fn begin(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()>
         QuorumSuspendOrigin => change_status(hubs, "--suspend", member),
         RotateOrigin | RotateRecipient => rotate_keys(hubs, member),
         LateMember => admit_with_history(hubs, member),
+        Regroup => replace_group_member(hubs),
         DaysPass => hubs.clock.advance_wall_clock(DAYS_S),
     }
 }
@@ -93,18 +106,24 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     let member = disturbance.affected_member();
 
     match disturbance {
-        StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => hubs.network.start_stopped_hub(member as usize)?,
+        StopOrigin | StopRecipient | CrashOrigin | CrashRecipient => hubs.start(&[member])?,
         RestoreOrigin | RestoreRecipient | DeadTokenOrigin | DeadTokenRecipient => {
-            // A hub publishes sightings by itself, some seconds later. They must not fall into the next slot.
-            hubs.clock.wait_until_idle(SIGHTINGS_DELAY)?;
-
-            // Let the ten-minute slot end first, at which the hub backs up its private log records at its peers.
-            advance_clock_to_slot_end(hubs)?;
+            await_backup_at_peers(hubs)?;
             destroy_and_restore_hub(hubs, disturbance)?;
+            recover_and_start_hub(hubs, disturbance)?;
+        }
+        RestoreOriginEarly => {
+            destroy_and_restore_hub(hubs, disturbance)?;
+            recover_and_start_hub(hubs, disturbance)?;
         }
 
-        // Here the disk is lost before that backup.
-        RestoreOriginEarly => destroy_and_restore_hub(hubs, disturbance)?,
+        // The hub has run since `restore_without_peers`.
+        RestoreRecipientAlone => {
+            hubs.network.stop_hub(member as usize)?;
+            hubs.start(&hubs.list_peers(member))?;
+            recover_and_start_hub(hubs, disturbance)?;
+        }
+        UnsignedOrigin => hubs.start(&hubs.list_peers(member))?,
         ClockJumpOrigin | ClockJumpRecipient => {
             hubs.clock.wait_until_idle(JUMP_TIME)?;
             set_clock_error(hubs, member, 0)?;
@@ -134,15 +153,30 @@ pub(super) fn end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
         QuorumSuspendOrigin => change_status(hubs, "--reinstate", member)?,
 
         // These were complete when they began.
-        RotateOrigin | RotateRecipient | LateMember | DaysPass => {}
+        RotateOrigin | RotateRecipient | LateMember | Regroup | DaysPass => {}
     }
     Ok(())
+}
+
+/// Restores LU while all other hubs are off, and starts it. `hub recover` would only wait for them.
+pub(super) fn restore_without_peers(hubs: &mut Hubs<'_>) -> Result<()> {
+    await_backup_at_peers(hubs)?;
+    destroy_and_restore_hub(hubs, Disturbance::RestoreRecipientAlone)?;
+    hubs.network.stop_all()?;
+    hubs.start(&[Member::Lu])
+}
+
+/// Lets the ten-minute slot end, at which a hub backs up its private log records at its peers.
+fn await_backup_at_peers(hubs: &Hubs<'_>) -> Result<()> {
+    // A hub publishes sightings by itself, some seconds later. They must not fall into the next slot.
+    hubs.clock.wait_until_idle(SIGHTINGS_DELAY)?;
+    advance_clock_to_slot_end(hubs)
 }
 
 fn begin_and_end(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     begin(hubs, disturbance)?;
     end(hubs, disturbance)?;
-    hubs.network.wait_until_connected()
+    hubs.wait_until_connected()
 }
 
 /// Ends the current time slot, and waits until the hubs have logged it.
@@ -236,7 +270,19 @@ fn reinstate_member(hubs: &Hubs<'_>, member: Member) -> Result<()> {
 }
 
 fn change_status(hubs: &mut Hubs<'_>, option: &str, member: Member) -> Result<()> {
-    let roster = hubs.officers.change_status(option, hubs.hub(member).site)?;
+    change_roster(hubs, &[option, &to_word(&member)])
+}
+
+fn replace_group_member(hubs: &mut Hubs<'_>) -> Result<()> {
+    hubs.group_member = if hubs.group_member == Member::Lu { Member::Ee } else { Member::Lu };
+    change_roster(hubs, &["--group", &format!("{GROUP}=AT,{}", to_word(&hubs.group_member))])
+}
+
+/// Signs the next roster with these options of `roster next`, and gives it to the hubs.
+fn change_roster(hubs: &mut Hubs<'_>, options: &[&str]) -> Result<()> {
+    hubs.officers.version += 1;
+    let Officers { programs, topology, consortium, version } = hubs.officers;
+    let roster = founding::change_roster(programs, topology, consortium, version, options)?;
     import_roster_at_running_hubs(hubs, &roster)
 }
 
@@ -249,26 +295,14 @@ fn build_supplement_path(hubs: &Hubs<'_>, member: Member, roster_version: u64) -
 }
 
 fn rotate_keys(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
-    hubs.officers.version += 1;
-    let officers = &hubs.officers;
+    let next_version = hubs.officers.version + 1;
     let hub = hubs.hub(member);
 
-    let request = hub.site.directory.join(format!("renewal-{}", officers.version));
+    let request = hub.site.directory.join(format!("renewal-{next_version}"));
     hub.request_key_renewal("log,encryption", &request)?;
-    std::fs::rename(
-        hub.site.directory.join("recovery.supplement"),
-        build_supplement_path(hubs, member, officers.version),
-    )?;
+    std::fs::rename(hub.site.directory.join("recovery.supplement"), build_supplement_path(hubs, member, next_version))?;
 
-    let roster = founding::add_renewed_keys(
-        officers.programs,
-        officers.topology,
-        officers.consortium,
-        officers.version,
-        &request,
-        "20s",
-    )?;
-    import_roster_at_running_hubs(hubs, &roster)
+    change_roster(hubs, &["--changeover=20s", &format!("--renewal={}", request.display())])
 }
 
 fn admit_with_history(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
@@ -282,8 +316,7 @@ fn admit_with_history(hubs: &mut Hubs<'_>, member: Member) -> Result<()> {
     hubs.start_hub_with_accounts(member)
 }
 
-/// Destroys a hub's data, and brings it back by the steps of "The disk is lost" in the recovery guide, or by those
-/// for a lost token.
+/// Destroys a hub's data, and restores its backup, as "The disk is lost" in the recovery guide says.
 fn destroy_and_restore_hub(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
     let member = disturbance.affected_member();
     let hub = hubs.hub(member);
@@ -297,13 +330,17 @@ fn destroy_and_restore_hub(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Res
     }
 
     let mut restore = hub.command(&["hub", "restore", "--consortium", hubs.officers.consortium]);
-    run_expecting_exit_codes(restore.arg(hub.site.directory.join("backup")), &[0])?;
+    run_expecting_exit_codes(restore.arg(hub.site.directory.join("backup")), &[0]).map(drop)
+}
+
+fn recover_and_start_hub(hubs: &mut Hubs<'_>, disturbance: Disturbance) -> Result<()> {
+    let member = disturbance.affected_member();
     if disturbance.is_dead_token() {
         recover_on_new_token(hubs, member)?;
     } else {
         recover_from_peers(hubs, member)?;
     }
-    hubs.network.start_stopped_hub(member as usize)
+    hubs.start(&[member])
 }
 
 /// Each change of keys has left a supplement to the recovery key.

@@ -43,11 +43,33 @@ pub(super) fn format_rfc_3339(time: i64) -> Result<String> {
     Ok(format!("{:.3}", Timestamp::from_second(time)?))
 }
 
+/// A TLP:GREEN advisory with a marker in its title.
+pub(super) fn render_advisory(title: Marker, embargo_until: i64) -> Result<String> {
+    let created = format_rfc_3339(CREATED)?;
+    let distribution = json!({ "tlp": { "label": "GREEN" }, "text": format_embargo_tag(embargo_until)? });
+    let tracking = json!({
+        "id": uuid_of(&title.to_domain()), "status": "final", "version": "1",
+        "initial_release_date": created, "current_release_date": created,
+        "revision_history": [{ "date": created, "number": "1", "summary": "First release." }],
+    });
+    let publisher = json!({ "category": "coordinator", "name": "Example CERT", "namespace": "https://cert.example" });
+
+    let document = json!({
+        "category": "csaf_base", "csaf_version": "2.0", "title": format!("Flaw in {title}"),
+        "distribution": distribution, "publisher": publisher, "tracking": tracking,
+    });
+    Ok(json!({ "document": document }).to_string())
+}
+
+fn format_embargo_tag(end: i64) -> Result<String> {
+    Ok(format!("cresset:not-before=\"{}\"", Timestamp::from_second(end)?))
+}
+
 /// The tags of an event besides its TLP.
 pub(super) fn build_handling_tags(version: &Version) -> Result<Vec<String>> {
     let mut tags = vec!["PAP:GREEN".to_owned()];
     if let Some(end) = version.embargo_until {
-        tags.push(format!("cresset:not-before=\"{}\"", Timestamp::from_second(end)?));
+        tags.push(format_embargo_tag(end)?);
     }
     Ok(tags)
 }

@@ -3,7 +3,7 @@
 use std::iter::repeat;
 use std::ops::RangeInclusive;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, bail};
 use clap::ValueEnum;
 use proptest::prelude::{Just, Strategy, prop_oneof};
 use proptest::sample::select;
@@ -16,6 +16,8 @@ use super::step::{Action, Channel, Disturbance, FirstLabel, Format, Member, Obje
 
 /// How often an object is drawn for a triple, or an action for an object, before none counts as possible.
 const DRAWS_MAX: usize = 200;
+/// Likewise for the object of a restriction in an overlap, for which none is an error.
+const PLAN_DRAWS_MAX: usize = 10_000;
 /// The share of the triples of a disturbance that is not worth a second consortium.
 const ONE_CONSORTIUM_PERCENT: usize = 25;
 const RANDOM_OBJECTS: RangeInclusive<usize> = 4..=80;
@@ -26,8 +28,10 @@ const ROUNDS_PER_PHASE: usize = 2;
 /// When an action happens: after this many beginnings and ends of disturbances.
 type Phase = usize;
 
-/// The phases of an object's first publish and of a later action, around two disturbances that overlap.
-const OVERLAP_PHASES: [[Phase; 2]; 4] = [[0, 1], [1, 1], [0, 2], [1, 2]];
+/// The phases to draw from, for the actions around two disturbances that overlap. Nobody acts between their ends.
+const PUBLISH_PHASES: &[Phase] = &[0, 0, 0, 1, 1, 2];
+const CHANGE_PHASES: &[Phase] = &[0, 1, 1, 2];
+const RESTRICTION_PHASES: &[Phase] = &[0, 1, 1, 1, 1, 2, 2, 2, 2, 4];
 
 type PlacedAction = (Phase, Object, Action);
 
@@ -98,16 +102,60 @@ impl Generator {
         Ok(frames)
     }
 
-    /// Places each change and each restriction in each possible phase of an overlap, on an object of its own.
+    /// Gives each restriction an object of its own, with a random change, in random phases of an overlap.
     pub(super) fn generate_overlap_steps(&mut self, frame: &[Step]) -> Result<Vec<Step>> {
-        let mut placed = Vec::new();
-        for action in Action::CHANGES.into_iter().chain(Action::RESTRICTIONS) {
-            for phases in OVERLAP_PHASES {
-                let number = placed.len() as u32;
-                placed.extend(self.generate_feasible_action_pair(number, frame, phases, [Action::Publish, action])?);
+        let mut plans = Vec::new();
+        for (number, restriction) in (0..).zip(Action::RESTRICTIONS) {
+            plans.push(self.plan_restriction(number, frame, restriction)?);
+        }
+        for actions in Action::SEQUELS {
+            self.add_sequel(&mut plans, frame, actions)?;
+        }
+        Ok(arrange_actions(frame, &plans.concat()))
+    }
+
+    /// Draws an object, a change and their phases until all is possible.
+    fn plan_restriction(&mut self, number: u32, frame: &[Step], restriction: Action) -> Result<Vec<PlacedAction>> {
+        for _ in 0..PLAN_DRAWS_MAX {
+            let object = self.draw(object_strategy(number))?;
+            let publish_phase = self.draw(select(PUBLISH_PHASES))?;
+            let mut plan = vec![(publish_phase, object, Action::Publish)];
+
+            // A first version during the disturbances is the change.
+            if publish_phase == 0 {
+                plan.push((self.draw(select(CHANGE_PHASES))?, object, self.draw(select(&Action::CHANGES[..]))?));
+            }
+            plan.push((self.draw(select(RESTRICTION_PHASES))?, object, restriction));
+
+            if is_possible(frame, &plan) {
+                return Ok(plan);
             }
         }
-        Ok(arrange_actions(frame, &placed.concat()))
+        bail!("{restriction:?} is not possible around {frame:?}")
+    }
+
+    /// Adds a sequel to a random plan that allows it, so that it needs no object of its own.
+    fn add_sequel(
+        &mut self,
+        plans: &mut [Vec<PlacedAction>],
+        frame: &[Step],
+        [first, sequel]: [Action; 2],
+    ) -> Result<()> {
+        for _ in 0..DRAWS_MAX {
+            let position = self.draw(0..plans.len())?;
+            let mut plan = plans[position].clone();
+            let (_, object, _) = plan[0];
+            if !plan.iter().any(|(.., action)| *action == first) {
+                plan.push((self.draw(select(CHANGE_PHASES))?, object, first));
+            }
+            plan.push((self.draw(select(RESTRICTION_PHASES))?, object, sequel));
+
+            if is_possible(frame, &plan) {
+                plans[position] = plan;
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Draws objects until both actions are possible with one.
@@ -125,8 +173,7 @@ impl Generator {
                 placed.insert(0, (0, object, Action::Publish));
             }
 
-            let steps = arrange_actions(frame, &placed);
-            if filter_possible_steps(&steps) == steps {
+            if is_possible(frame, &placed) {
                 return Ok(Some(placed));
             }
         }
@@ -147,8 +194,7 @@ impl Generator {
         let mut steps = Vec::new();
         for _ in 0..RANDOM_DISTURBANCES {
             steps.extend(self.draw_and_apply_actions(&objects, &mut model)?);
-            let disturbance = self.draw(select(disturbances.to_vec()))?;
-            steps.extend(self.generate_and_apply_disturbance_steps(disturbance, &objects, &mut model)?);
+            steps.extend(self.generate_and_apply_disturbance_steps(disturbances, &objects, &mut model)?);
         }
 
         steps.extend(self.draw_and_apply_actions(&objects, &mut model)?);
@@ -165,21 +211,32 @@ impl Generator {
             .collect()
     }
 
-    /// Begins and ends a disturbance, with random actions in between if it lasts.
+    /// Begins a random disturbance, and a second one if that can overlap it. Each is followed by random actions if it lasts.
     fn generate_and_apply_disturbance_steps(
         &mut self,
-        disturbance: Disturbance,
+        disturbances: &[Disturbance],
         objects: &[Object],
         model: &mut Model,
     ) -> Result<Vec<Step>> {
-        model.advance_to(0);
-        model.begin_disturbance(disturbance);
-        let mut steps = vec![Step::Begin(disturbance)];
-        if disturbance.allows_origin_actions_meanwhile() {
-            steps.extend(self.draw_and_apply_actions(objects, model)?);
+        let mut steps = Vec::new();
+        for begin in [Step::Begin, Step::Meanwhile] {
+            let disturbance = self.draw(select(disturbances.to_vec()))?;
+            model.advance_to(0);
+            if !model.begin_disturbance(disturbance) {
+                break;
+            }
+
+            steps.push(begin(disturbance));
+            if disturbance.allows_origin_actions_meanwhile() {
+                steps.extend(self.draw_and_apply_actions(objects, model)?);
+            }
         }
-        model.end_disturbance(0);
-        steps.push(Step::End);
+
+        let overlaps = model.situation.ongoing.len() == 2;
+        if overlaps && self.draw(proptest::bool::ANY)? && model.end_disturbance(0) {
+            steps.push(Step::EndFirst);
+        }
+        steps.extend(end_all_disturbances(model));
         Ok(steps)
     }
 
@@ -219,9 +276,9 @@ impl Generator {
     }
 }
 
-/// Pairs each change with each restriction, in both orders.
+/// Pairs each change with each restriction, in both orders, and each sequel with what it needs.
 fn list_action_pairs() -> Vec<[Action; 2]> {
-    let mut pairs = Vec::new();
+    let mut pairs = Action::SEQUELS.to_vec();
     for change in Action::CHANGES {
         for restriction in Action::RESTRICTIONS {
             pairs.extend([[change, restriction], [restriction, change]]);
@@ -240,10 +297,10 @@ fn sampling_weight(action: Action) -> u32 {
     use Action::*;
     match action {
         Erase | EraseAtRecipient | EraseFromCase | Embargo | RaiseToRed | EditWithRed | WithdrawError
-        | WithdrawPersonal => 1,
-        RaiseObject | FewerRecipients | Expire | CaseEntry => 2,
+        | WithdrawPersonal | Alert | Advisory => 1,
+        RaiseObject | FewerRecipients | Expire | CaseEntry | Inquiry | Sighting => 2,
         RaiseValue | Share | Note | AddRecipient | EditUnaddressed | RaiseUnaddressed => 4,
-        Publish | Edit | RemoveValue | FalsePositive | Comment => 8,
+        Publish | Edit | RemoveValue | FalsePositive | Comment | AllClear | ConfirmDestruction => 8,
     }
 }
 
@@ -261,6 +318,11 @@ fn object_strategy(number: u32) -> impl Strategy<Value = Object> {
             partner,
         },
     )
+}
+
+fn is_possible(frame: &[Step], actions: &[PlacedAction]) -> bool {
+    let steps = arrange_actions(frame, actions);
+    filter_possible_steps(&steps) == steps
 }
 
 /// Puts the actions between the steps of `frame`, which begin and end disturbances.

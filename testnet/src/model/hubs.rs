@@ -5,24 +5,31 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use serde_json::Value;
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 
 use super::clock::TestClock;
+use super::copies::{PullingServer, Siem};
 use super::step::{Member, to_word};
 use crate::accounts::DUTY_OFFICER;
+use crate::answers::Status;
 use crate::control::ControlConnection;
 use crate::eventually::poll_until_some;
 use crate::hub::Hub;
 use crate::misp::client::Client;
-use crate::network::Network;
+use crate::network::{Network, describe_failure};
 use crate::officers::Officers;
 
+/// The name of the sharing group.
+pub(super) const GROUP: &str = "energy";
 /// Only a hang reaches this.
 const COUNT_DEADLINE: Duration = Duration::from_secs(600);
+/// How long a hub may take to start or to connect, on its own clock.
+const STATUS_DEADLINE_S: i64 = 600;
+const STATUS_PAUSE: Duration = Duration::from_millis(500);
 /// The files that a hub reads at once; it answers "busy" to more.
 const UPLOADS_MAX: usize = 4;
 
@@ -37,26 +44,93 @@ pub(super) enum Account {
     Auditor,
 }
 
-/// The UUIDs that the hubs gave an object and its joint case.
+/// The UUIDs that the hubs gave an object, its joint case and its alert.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Uuids {
     pub(super) object: Option<String>,
     pub(super) case: Option<String>,
+    pub(super) alert: Option<String>,
 }
+
+pub(super) type Clients = BTreeMap<(Member, Account), Client>;
 
 pub(super) struct Hubs<'a> {
     pub(super) network: Network<'a>,
     pub(super) officers: Officers<'a>,
     pub(super) clock: &'a TestClock,
     pub(super) runtime: Runtime,
-    clients: BTreeMap<(Member, Account), Client>,
+    /// The hub that is in the sharing group beside AT.
+    pub(super) group_member: Member,
+    pub(super) siem: Siem,
+    /// None while the consortium is founded.
+    pub(super) misp_server: Option<PullingServer>,
+    clients: Clients,
     uploads: [Semaphore; 4],
 }
 
 impl<'a> Hubs<'a> {
-    pub(super) fn new(network: Network<'a>, officers: Officers<'a>, clock: &'a TestClock) -> Result<Self> {
-        let uploads = std::array::from_fn(|_| Semaphore::new(UPLOADS_MAX));
-        Ok(Self { network, officers, clock, runtime: Runtime::new()?, clients: BTreeMap::new(), uploads })
+    pub(super) fn new(
+        network: Network<'a>,
+        officers: Officers<'a>,
+        clock: &'a TestClock,
+        clients: Clients,
+    ) -> Result<Self> {
+        Ok(Self {
+            network,
+            officers,
+            clock,
+            runtime: Runtime::new()?,
+            group_member: Member::Lu,
+            siem: Siem::default(),
+            misp_server: None,
+            clients,
+            uploads: std::array::from_fn(|_| Semaphore::new(UPLOADS_MAX)),
+        })
+    }
+
+    pub(super) fn into_clients(self) -> Clients {
+        self.clients
+    }
+
+    /// Gives LU, which must not run yet, a SIEM to feed and a MISP server that pulls with the account `puller`.
+    pub(super) fn connect_copies(&mut self, puller: Client) -> Result<()> {
+        let site = self.hub(Member::Lu).site;
+        self.misp_server = Some(PullingServer::start(site, puller)?);
+        self.siem.connect(&self.runtime, site, &to_word(&Account::System))
+    }
+
+    /// Starts stopped hubs together, and waits until each answers.
+    pub(super) fn start(&mut self, members: &[Member]) -> Result<()> {
+        for &member in members {
+            self.network.spawn_hub_daemon(member as usize)?;
+        }
+        members.iter().try_for_each(|member| self.wait_for_status(*member, "start", |_| true))
+    }
+
+    /// Waits until every running hub is connected to every other and may sign.
+    pub(super) fn wait_until_connected(&self) -> Result<()> {
+        let running = self.network.running_hubs();
+        let is_ready =
+            |status: &Status| status.peers >= running.len() - 1 && status.gate == "open" && status.signed_size > 0;
+        running
+            .iter()
+            .try_for_each(|n| self.wait_for_status(Member::value_variants()[*n], "connect and sign", is_ready))
+    }
+
+    /// Pauses on the hubs' clock, which would race ahead during a real pause.
+    fn wait_for_status(&self, member: Member, what: &str, is_reached: impl Fn(&Status) -> bool) -> Result<()> {
+        let deadline = self.clock.shifted.now()? + STATUS_DEADLINE_S;
+        loop {
+            let status = self.get_from_control_socket(member, "/v1/status");
+            let status = status.and_then(|status| Ok(serde_json::from_value::<Status>(status)?));
+            if status.as_ref().is_ok_and(&is_reached) {
+                return Ok(());
+            }
+
+            let is_in_time = self.clock.shifted.now()? < deadline;
+            ensure!(is_in_time, describe_failure(self.hub(member).site, &format!("does not {what}: {status:?}")));
+            self.clock.wait_until_idle(STATUS_PAUSE)?;
+        }
     }
 
     /// Configures and starts an enrolled hub, and adds its accounts.
@@ -67,8 +141,14 @@ impl<'a> Hubs<'a> {
         let log_section = format!("[log]\nfence_dir = {:?}\n", hub.site.directory.join("fence"));
         std::fs::write(hub.site.config_file(), config.replace("[log]\n", &log_section))?;
         hub.site.add_console()?;
-        self.network.start_stopped_hub(member as usize)?;
+        self.start(&[member])?;
         self.add_accounts(member)
+    }
+
+    /// The other hubs that have joined.
+    pub(super) fn list_peers(&self, member: Member) -> Vec<Member> {
+        let has_joined = |peer: &Member| self.clients.contains_key(&(*peer, Account::Person));
+        Member::value_variants().iter().copied().filter(|peer| *peer != member && has_joined(peer)).collect()
     }
 
     /// Adds one account of each kind to a running hub, and keeps its client.

@@ -6,6 +6,8 @@ mod clock;
 #[cfg(test)]
 mod commands;
 mod compare;
+mod consortium;
+mod copies;
 mod disturb;
 mod documents;
 mod generate;
@@ -28,8 +30,9 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use clap::{ArgGroup, Args, ValueEnum};
 
+use self::consortium::Platform;
 use self::generate::{Generator, filter_possible_steps};
-use self::sequence::{Finding, Platform};
+use self::sequence::Finding;
 use self::step::{Disturbance, Step, to_word};
 use crate::postgres::Server;
 use crate::process::Programs;
@@ -40,9 +43,12 @@ pub(crate) struct ModelOptions {
     /// Run this share of all ordered triples of a change, a disturbance and a restriction.
     #[arg(long, group = "sequences", value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
     triples: Option<u8>,
-    /// Run this share of all ways in which two disturbances overlap, each with every change and restriction.
+    /// Run this share of all ways in which two disturbances overlap, each with every restriction.
     #[arg(long, group = "sequences", value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
     overlaps: Option<u8>,
+    /// Run only the Kth of N equal parts of those overlaps.
+    #[arg(long, value_name = "K/N", requires = "overlaps", value_parser = parse_part)]
+    part: Option<Part>,
     /// Run random sequences with at least this many steps in all.
     #[arg(long, group = "sequences", value_name = "STEPS")]
     random: Option<usize>,
@@ -67,6 +73,23 @@ pub(crate) struct ModelOptions {
     /// List the faults of all sequences, instead of shrinking the first one.
     #[arg(long)]
     keep_going: bool,
+    /// Print the steps of the sequences, instead of running them.
+    #[arg(long)]
+    print: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Part {
+    /// Counted from 0.
+    position: usize,
+    count: usize,
+}
+
+fn parse_part(text: &str) -> Result<Part> {
+    let (number, count) = text.split_once('/').context("expected two numbers, such as 1/4")?;
+    let (number, count): (usize, usize) = (number.parse()?, count.parse()?);
+    ensure!((1..=count).contains(&number), "the first number must be from 1 to the second");
+    Ok(Part { position: number - 1, count })
 }
 
 struct Sequence {
@@ -78,15 +101,22 @@ struct Sequence {
 pub(crate) fn run(directory: &Path, options: &ModelOptions) -> Result<()> {
     let sequences = load_and_generate_sequences(options)?;
     std::fs::create_dir(directory).with_context(|| format!("cannot create `{}`", directory.display()))?;
+    if options.print {
+        for Sequence { name, steps } in &sequences {
+            println!("# {name}");
+            steps.iter().for_each(|step| println!("{step}"));
+        }
+        return Ok(());
+    }
 
     let server = if options.postgres { Some(Server::start(&directory.join("postgres"))?) } else { None };
     let programs = Programs::locate_without_token()?;
     let recipient = Programs::from_directory(options.recipient.as_deref().unwrap_or(programs.directory()))?;
-    let platform = Platform { programs, recipient, postgres: server.as_ref().map(Server::address) };
+    let mut platform = Platform::new(directory, programs, recipient, server.as_ref().map(Server::address))?;
 
     let mut failed = 0;
     for sequence in &sequences {
-        if let Err(error) = run_sequence_and_report(directory, &platform, sequence, options) {
+        if let Err(error) = run_sequence_and_report(directory, &mut platform, sequence, options) {
             println!("{} FAILS with --seed {}: {error:#}", sequence.name, options.seed);
             failed += 1;
             ensure!(options.keep_going, "the hubs differ from the model");
@@ -165,8 +195,11 @@ fn generate_overlap_sequences(
     disturbances: &[Disturbance],
     percent: u8,
 ) -> Result<Vec<Sequence>> {
+    let frames = Generator::new(options.seed, "overlaps").choose_overlaps(disturbances, percent.into())?;
+    let part = options.part.unwrap_or(Part { position: 0, count: 1 });
+
     let mut sequences = Vec::new();
-    for frame in Generator::new(options.seed, "overlaps").choose_overlaps(disturbances, percent.into())? {
+    for frame in frames.into_iter().skip(part.position).step_by(part.count) {
         let words = Vec::from_iter(frame.iter().filter_map(|step| Some(to_word(&step.begun()?))));
         let name = words.join(if frame.contains(&Step::EndFirst) { "-into-" } else { "-around-" });
 
@@ -194,7 +227,7 @@ fn generate_random_sequences(seed: u64, disturbances: &[Disturbance], wanted_ste
 /// Keeps the files of a sequence that fails.
 fn run_sequence_and_report(
     directory: &Path,
-    platform: &Platform,
+    platform: &mut Platform,
     sequence: &Sequence,
     options: &ModelOptions,
 ) -> Result<()> {
@@ -240,8 +273,13 @@ fn format_summary(steps: &[Step]) -> String {
     format!("{subject}: {}", words.join(", "))
 }
 
-fn shrink_and_print_failure(directory: &Path, platform: &Platform, finding: &Finding, steps: &[Step]) -> Result<()> {
-    let fails = |steps: &[Step]| {
+fn shrink_and_print_failure(
+    directory: &Path,
+    platform: &mut Platform,
+    finding: &Finding,
+    steps: &[Step],
+) -> Result<()> {
+    let mut fails = |steps: &[Step]| {
         let findings = sequence::run(directory, platform, steps)?;
         std::fs::remove_dir_all(directory)?;
         Ok(findings.iter().any(|(fault, _)| fault.kind == finding.0.kind))

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::hubs::{Account, Hubs, Uuids, array_items};
 use super::marker::Marker;
 use super::perform::REPORT_DAYS;
-use super::reference::{Content, Label, Model, Reader, Visibility};
-use super::step::{Member, to_word};
+use super::reference::{Content, Label, Model, ObjectState, Reader, Visibility};
+use super::step::{Format, Member, to_word};
 use crate::accounts::DUTY_OFFICER;
 use crate::misp::client::Client;
 
@@ -35,23 +35,25 @@ pub(super) enum Output {
     /// All versions in the collection of all objects.
     Taxii,
     Intelmq,
+    Sightings,
+    Messages,
+    OpenAlerts,
+    Advisories,
+    /// What LU's stream has left in a SIEM.
+    Siem,
+    /// What a MISP server keeps of all its pulls from LU.
+    MispServer,
 }
 
 impl Output {
     /// The cheap outputs, which are also compared in the middle of a sequence.
-    pub(super) const QUICK: &[Self] = &[Self::Search, Self::BlockList];
+    pub(super) const QUICK: &[Self] = &[Self::Search, Self::BlockList, Self::OpenAlerts, Self::Advisories];
+    /// The copies that other systems keep.
+    pub(super) const COPIES: &[Self] = &[Self::Siem, Self::MispServer];
 
-    /// What it must show completely. Nothing that is forbidden may show in any output.
-    pub(super) fn must_show_all(self, content: Content) -> bool {
-        match self {
-            Self::Search | Self::BlockList | Self::Lookup | Self::Rpz | Self::MispEvents | Self::Taxii => {
-                content == Content::Value
-            }
-            Self::Notes => content == Content::Note,
-            Self::Cases => content == Content::CaseEntry,
-            Self::ReportDraft => content == Content::Comment,
-            Self::MispGreenCsv | Self::MispFeed | Self::Intelmq => false,
-        }
+    /// Whether it says anything about such content. Reports and look-ups may also name an alert that is over.
+    pub(super) fn is_compared_for(self, content: Content) -> bool {
+        content != Content::Alert || self == Self::OpenAlerts
     }
 
     /// Whether it converts or renders every object for each request.
@@ -64,7 +66,8 @@ impl Output {
 
     pub(super) fn accounts(self) -> &'static [Account] {
         match self {
-            Self::Search => &[Account::Person],
+            Self::Search | Self::Messages | Self::OpenAlerts | Self::Advisories => &[Account::Person],
+            Self::Sightings | Self::Siem | Self::MispServer => &[Account::System],
             Self::ReportDraft => &[Account::Person, Account::NeedToKnow, Account::Constituent],
             _ => Account::value_variants(),
         }
@@ -80,6 +83,25 @@ pub(super) struct View {
 }
 
 impl View {
+    /// Whether it must show a marker that its reader must see. Nothing that is forbidden may show in any output.
+    pub(super) fn must_show(self, model: &Model, state: &ObjectState, marker: Marker, content: Content) -> bool {
+        use Output::*;
+        match self.output {
+            Search | BlockList | Lookup | Rpz | MispEvents | Taxii | Siem => content == Content::Value,
+            MispServer => {
+                content == Content::Value && matches!(state.object.format, Format::Misp | Format::MispObjects)
+            }
+            Sightings => self.member == Member::At && state.must_list_sighting(marker, &model.situation),
+            Notes => content == Content::Note,
+            Cases => content == Content::CaseEntry,
+            ReportDraft => content == Content::Comment,
+            Messages => content == Content::Message,
+            OpenAlerts => content == Content::Alert,
+            Advisories => content == Content::Advisory,
+            MispGreenCsv | MispFeed | Intelmq => false,
+        }
+    }
+
     /// `None` for an account that may read no content.
     pub(super) fn to_model_reader(self) -> Option<Reader> {
         let ceiling = match (self.account, self.output) {
@@ -97,9 +119,18 @@ impl View {
             sees_kept,
             member: self.member,
             ceiling,
-            may_read_embargoed: self.account <= Account::System && self.output != Output::MispFeed,
-            finds_leftovers: matches!(self.output, Output::Search | Output::Lookup | Output::Taxii | Output::MispFeed),
-            is_for_detection: matches!(self.output, Output::BlockList | Output::Rpz | Output::Intelmq),
+            may_read_embargoed: self.account <= Account::System
+                && !matches!(self.output, Output::MispFeed | Output::MispServer),
+            finds_leftovers: matches!(
+                self.output,
+                Output::Search
+                    | Output::Lookup
+                    | Output::Taxii
+                    | Output::MispFeed
+                    | Output::MispServer
+                    | Output::Sightings
+            ),
+            is_for_detection: matches!(self.output, Output::BlockList | Output::Rpz | Output::Intelmq | Output::Siem),
         })
     }
 
@@ -115,6 +146,7 @@ impl View {
         let client = &hubs.create_fresh_client(self.member, self.account)?;
         let get = |target: &str| self.fetch_response_text(hubs, client, target, None);
         let post = |target: &str, body: Value| self.fetch_response_text(hubs, client, target, Some(body));
+        let list = |target: &str| hubs.get_from_control_socket(self.member, target).map(|list| list.to_string());
 
         let text = match self.output {
             // A search cannot list everything, so ask for each value that the model knows.
@@ -138,6 +170,12 @@ impl View {
             Output::MispFeed => self.read_misp_feed(hubs, client)?,
             Output::Taxii => self.read_taxii(hubs, client)?,
             Output::Intelmq => get("intelmq/events?limit=10000&min_score=0")?,
+            Output::Sightings => post("sightings/restSearch", json!({ "returnFormat": "json" }))?,
+            Output::Messages => list("/v1/messages?limit=10000")?,
+            Output::OpenAlerts => list("/v1/alerts?open=true&limit=10000")?,
+            Output::Advisories => list("/v1/objects?format=csaf&limit=1000")?,
+            Output::Siem => hubs.siem.read_records(),
+            Output::MispServer => hubs.misp_server.as_ref().context("LU has never run")?.read_events(),
         };
 
         // Markers are unique words, so no format has to be parsed.

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::documents;
-use super::hubs::{Account, Hubs, Uuids, read_text_at_pointer};
+use super::hubs::{Account, GROUP, Hubs, Uuids, read_text_at_pointer};
 use super::marker::Marker;
 use super::reference::{Operation, Version};
 use super::rules::User;
@@ -45,6 +45,23 @@ impl Performer<'_> {
             Operation::Comment(text) => self.add_report_comment(text)?,
             Operation::CaseEntry { text, new_case } => self.add_case_entry(text, new_case.as_ref())?,
             Operation::FalsePositive(marker) => self.report_false_positive(*marker)?,
+            Operation::Sighting(marker) => {
+                let sighting = json!({ "uuid": documents::derive_attribute_uuid(*marker), "type": "0" });
+                self.post_to_api(self.object.partner, "sightings/add", sighting)?;
+            }
+            Operation::Inquiry { request, answer } => self.ask_and_answer(request, answer)?,
+            Operation::Alert(title) => self.send_alert(*title)?,
+            Operation::AllClear => {
+                let alert = self.uuids.alert.as_ref().context("no alert was sent")?;
+                self.hubs.post_to_control_socket(Member::At, &format!("/v1/alerts/{alert}/clear"), json!({}))?;
+            }
+            Operation::Advisory { title, embargo_until } => {
+                self.hubs.publish(Member::At, "", documents::render_advisory(*title, *embargo_until)?)?;
+            }
+            Operation::ConfirmDestruction => {
+                let request = json!({ "object": self.uuid()?, "reason": REASON });
+                self.hubs.post_to_control_socket(Member::Lu, "/v1/withdrawals/confirm", request)?;
+            }
             Operation::Withdraw { class } => self.withdraw(class)?,
             Operation::Erase(member, marker) => {
                 self.hubs.run_command(*member, &format!("subject erase {} --republish --yes", marker.to_domain()))?;
@@ -75,6 +92,23 @@ impl Performer<'_> {
     fn add_note(&self, text: &str) -> Result<()> {
         let note = json!({ "about": self.uuid()?, "text": text });
         self.hubs.post_to_control_socket(self.object.partner, "/v1/notes", note).map(drop)
+    }
+
+    fn ask_and_answer(&self, request: &str, answer: &str) -> Result<()> {
+        let request = json!({ "kind": "request", "about": self.uuid()?, "text": request });
+        let sent = self.hubs.post_to_control_socket(self.object.partner, "/v1/messages", request)?;
+        let id = read_text_at_pointer(&sent, "/id")?;
+
+        self.hubs.get_from_control_socket(Member::At, &format!("/v1/objects/{id}?wait_s=120"))?;
+        let answer = json!({ "kind": "answer", "about": id, "text": answer, "all_holders": true });
+        self.hubs.post_to_control_socket(Member::At, "/v1/messages", answer).map(drop)
+    }
+
+    fn send_alert(&mut self, title: Marker) -> Result<()> {
+        let alert = json!({ "title": format!("Wiper {title}"), "severity": "medium", "label": "green" });
+        let sent = self.hubs.post_to_control_socket(Member::At, "/v1/alerts", alert)?;
+        self.uuids.alert = Some(read_text_at_pointer(&sent, "/id")?);
+        Ok(())
     }
 
     /// Pins the object to the partner's draft report, with a comment.
@@ -244,14 +278,17 @@ impl Performer<'_> {
     }
 }
 
-/// The options `--to`, `--only` and `--destroy-by`. They lift what the version does not have.
+/// The options `--to`, `--group`, `--only` and `--destroy-by`. They lift what the version does not have.
 fn state_terms(version: &Version) -> Result<Vec<String>> {
-    let mut recipients = Vec::from_iter(version.to.iter().map(to_word));
+    let mut recipients = if version.is_for_group { Vec::new() } else { version.to.iter().map(to_word).collect() };
     if !version.only {
         recipients.push("all".to_owned());
     }
 
     let mut options = vec![format!("to={}&only={}", recipients.join(","), version.only)];
+    if version.is_for_group {
+        options.push(format!("group={GROUP}"));
+    }
     if let Some(limit) = version.destroy_by {
         options.push(format!("destroy_by={}", documents::format_rfc_3339(limit)?));
     } else {

@@ -42,15 +42,20 @@ pub(super) struct PollingClient {
 }
 
 impl PollingClient {
-    /// At the origin, it reads TLP:GREEN and whole events. Elsewhere it also reads TLP:AMBER, and single attributes.
-    pub(super) fn create(hubs: &Hubs<'_>, member: Member) -> Result<Self> {
-        let (twin, rights, misp) = match member {
-            Member::At => (Account::Constituent, "--kind constituent", Protocol::MispEvents),
-            _ => (Account::NeedToKnow, "--kind constituent --need-to-know", Protocol::MispAttributes),
-        };
+    /// At the origin, it reads TLP:GREEN. Elsewhere it also reads TLP:AMBER.
+    pub(super) fn add_account(hubs: &Hubs<'_>, member: Member) -> Result<Client> {
+        let rights = if member == Member::At { "--kind constituent" } else { "--kind constituent --need-to-know" };
         let options = format!("{rights} --stix-version 2.1");
-        let client = Client::create_account_in_organisation(&hubs.hub(member), "SOC", "poller", &options)?;
-        Ok(Self { member, twin, client, copies: [misp, Protocol::Taxii].map(LocalCopy::new) })
+        Client::create_account_in_organisation(&hubs.hub(member), "SOC", "poller", &options)
+    }
+
+    /// At the origin, it reads whole events, and elsewhere single attributes.
+    pub(super) fn new(member: Member, client: Client) -> Self {
+        let (twin, misp) = match member {
+            Member::At => (Account::Constituent, Protocol::MispEvents),
+            _ => (Account::NeedToKnow, Protocol::MispAttributes),
+        };
+        Self { member, twin, client, copies: [misp, Protocol::Taxii].map(LocalCopy::new) }
     }
 
     pub(super) fn poll(&mut self, hubs: &Hubs<'_>) -> Result<()> {

@@ -9,6 +9,7 @@ use clap::ValueEnum;
 
 use super::clock::TestClock;
 use super::compare::{self, Fault, FaultKind};
+use super::consortium::{Consortium, FOUNDERS, Platform};
 use super::disturb;
 use super::hubs::{Hubs, Uuids, map_concurrently};
 use super::outputs::Output;
@@ -17,12 +18,10 @@ use super::polling::PollingClient;
 use super::reference::{Model, Operation};
 use super::step::{Action, Channel, Disturbance, Member, Object, Step, to_word};
 use crate::browser::Browser;
-use crate::founding;
 use crate::full_disk::FillableDisk;
 use crate::network::Network;
 use crate::officers::Officers;
 use crate::process::{DaemonLifetime, Programs};
-use crate::story::StepReporter;
 use crate::topology::Topology;
 
 /// People who act at once, on different objects. They share the hub's signatures, which cost the most.
@@ -35,62 +34,49 @@ const RECOVERY_TIME: Duration = Duration::from_secs(40);
 const AUDIT_UNCONFIRMED: i32 = 11;
 const AUDIT_INCOMPLETE: i32 = 12;
 
-/// What the hubs run on.
-pub(super) struct Platform {
-    pub(super) programs: Programs,
-    /// The programs of LU.
-    pub(super) recipient: Programs,
-    /// The address of a PostgreSQL server; else hubs use the embedded store.
-    pub(super) postgres: Option<String>,
-}
-
 /// The first fault of an object, and the number of steps that had begun by then.
 pub(super) type Finding = (Fault, usize);
 
-/// Runs possible steps in a new directory. An error is a fault that does not belong to a single object.
-pub(super) fn run(directory: &Path, platform: &Platform, steps: &[Step]) -> Result<Vec<Finding>> {
-    let topology = create_topology(directory, platform)?;
+/// Runs possible steps on new hubs, whose files it leaves in `directory`. An error is a fault that does not belong to a single
+/// object.
+pub(super) fn run(directory: &Path, platform: &mut Platform, steps: &[Step]) -> Result<Vec<Finding>> {
+    let consortium = platform.provide_consortium()?;
+    let findings = run_in_consortium(platform, consortium, steps);
+
+    std::fs::rename(platform.hubs_directory(), directory)?;
     std::fs::write(directory.join("steps"), String::from_iter(steps.iter().map(|step| format!("{step}\n"))))?;
+    findings
+}
 
-    let clock = TestClock::start(directory)?;
-    let programs = programs_with_clock(&platform.programs, &clock);
-    let origin = prepare_machine(&platform.programs, &clock, &topology, Member::At, steps)?;
-    let recipient = prepare_machine(&platform.recipient, &clock, &topology, Member::Lu, steps)?;
+fn run_in_consortium(platform: &Platform, consortium: Consortium, steps: &[Step]) -> Result<Vec<Finding>> {
+    let Platform { programs, clock, .. } = platform;
+    let Consortium { topology, id, clients, pollers: [at_poller, lu_poller], puller, .. } = consortium;
+    let origin = prepare_machine(programs, clock, &topology, Member::At, steps)?;
+    let recipient = prepare_machine(&platform.recipient, clock, &topology, Member::Lu, steps)?;
 
-    // Portugal is not a founder: a step may admit it later.
-    let founders = Topology { hubs: topology.hubs[..Member::Pt as usize].to_vec(), ..topology.clone() };
-    let consortium = founding::found_consortium(&StepReporter::silent(), &programs, &founders, None)?.consortium;
-
-    let mut network = Network::new_stopped(&programs, &topology, DaemonLifetime::Story);
+    let mut network = Network::new_stopped(programs, &topology, DaemonLifetime::Story);
     network.set_programs(Member::At as usize, &origin);
     network.set_programs(Member::Lu as usize, &recipient);
-    let officers = Officers { programs: &programs, topology: &topology, consortium: &consortium, version: 1 };
-    let mut hubs = Hubs::new(network, officers, &clock)?;
-    start_founders(&mut hubs)?;
+    let officers = Officers { programs, topology: &topology, consortium: &id, version: 1 };
 
-    let pollers = [PollingClient::create(&hubs, Member::At)?, PollingClient::create(&hubs, Member::Lu)?];
+    let mut hubs = Hubs::new(network, officers, clock, clients)?;
+    hubs.connect_copies(puller)?;
+    hubs.start(&FOUNDERS)?;
+    hubs.wait_until_connected()?;
 
-    let mut run =
-        Run { hubs, pollers, model: Model::default(), uuids: BTreeMap::new(), findings: BTreeMap::new(), begun: 0 };
+    let pollers = [PollingClient::new(Member::At, at_poller), PollingClient::new(Member::Lu, lu_poller)];
+    let mut run = Run {
+        hubs,
+        pollers,
+        model: Model::default(),
+        uuids: BTreeMap::new(),
+        findings: BTreeMap::new(),
+        begun: 0,
+        is_settled: true,
+    };
     run.execute_steps(steps)?;
     run.run_final_checks(steps)?;
     Ok(run.findings.into_values().collect())
-}
-
-/// Lays out the four hubs, with the platform's database.
-fn create_topology(directory: &Path, platform: &Platform) -> Result<Topology> {
-    let mut topology = Topology::create_for_countries(directory, &["AT", "LU", "EE", "PT"], 1)?;
-    for site in &mut topology.hubs {
-        site.postgres = Vec::from_iter(platform.postgres.clone());
-    }
-    Ok(topology)
-}
-
-/// Returns the same programs, running on `clock`.
-fn programs_with_clock(programs: &Programs, clock: &TestClock) -> Programs {
-    let mut programs = programs.clone();
-    programs.clock = Some(clock.shifted.clone());
-    programs
 }
 
 /// Returns the programs of one hub, with a wall clock of its own, and a disk of its own if a step fills it.
@@ -113,14 +99,6 @@ fn prepare_machine(
     Ok(programs)
 }
 
-/// Starts the three founding hubs, and waits until they are connected.
-fn start_founders(hubs: &mut Hubs<'_>) -> Result<()> {
-    for member in [Member::At, Member::Lu, Member::Ee] {
-        hubs.start_hub_with_accounts(member)?;
-    }
-    hubs.network.wait_until_connected()
-}
-
 /// Lists each object's actions, in the order of `steps`.
 fn group_actions_by_object(steps: &[Step]) -> BTreeMap<Object, Vec<Action>> {
     let mut by_object = BTreeMap::<Object, Vec<Action>>::new();
@@ -139,6 +117,8 @@ struct Run<'a> {
     uuids: BTreeMap<u32, Uuids>,
     findings: BTreeMap<u32, Finding>,
     begun: usize,
+    /// Whether the hubs have had their time since the last step.
+    is_settled: bool,
 }
 
 impl Run<'_> {
@@ -164,9 +144,10 @@ impl Run<'_> {
         let browser = uses_console.then(sign_in).transpose()?;
 
         for round in 0..by_object.values().map(Vec::len).max().unwrap_or_default() {
-            self.await_idle_and_advance_model(ACTION_TIME)?;
+            self.settle_last_step()?;
             let jobs = self.apply_round_to_model(&by_object, round)?;
             self.perform_jobs_concurrently(&jobs, browser.as_ref());
+            self.is_settled = false;
         }
         Ok(())
     }
@@ -212,17 +193,18 @@ impl Run<'_> {
     fn begin_disturbance(&mut self, disturbance: Disturbance) -> Result<()> {
         // A crash interrupts the work on the last actions.
         if !disturbance.is_crash() {
-            self.await_idle_and_advance_model(ACTION_TIME)?;
+            self.settle_last_step()?;
         }
 
         self.begun += 1;
         self.model.advance_to(self.hubs.clock.shifted.now()?);
         self.model.begin_disturbance(disturbance);
+        self.is_settled = false;
         disturb::begin(&mut self.hubs, disturbance).with_context(|| format!("cannot begin {}", to_word(&disturbance)))
     }
 
     fn end_disturbance(&mut self, position: usize) -> Result<()> {
-        self.await_idle_and_advance_model(ACTION_TIME)?;
+        self.settle_last_step()?;
         let &(disturbance, since) = self.model.situation.ongoing.get(position).context("no disturbance has begun")?;
         if disturbance.is_breach() {
             disturb::quarantine(&self.hubs, disturbance.affected_member(), since)?;
@@ -236,17 +218,25 @@ impl Run<'_> {
             // It is lifted before the final comparison of all outputs. Reading MISP's feed counts as a pull, after
             // which an erasure destroys the whole object (`docs/reference/sensitive-content.md`).
             let mut outputs = Output::value_variants().to_vec();
-            outputs.retain(|output| *output != Output::MispFeed);
+            // A MISP server keeps what a quarantine hides, because that makes no new version (`docs/guides/misp.md`).
+            outputs.retain(|output| !matches!(output, Output::MispFeed | Output::MispServer));
             self.check_outputs_and_record_faults(&outputs)?;
         } else if !is_unsettled {
             self.check_outputs_and_record_faults(Output::QUICK)?;
         }
 
         self.begun += 1;
+        if disturbance == Disturbance::RestoreRecipientAlone {
+            self.model.isolate_restored_lu();
+            disturb::restore_without_peers(&mut self.hubs).context("cannot start LU without peers")?;
+            self.await_idle_and_advance_model(RECOVERY_TIME)?;
+            self.check_outputs_and_record_faults(Output::QUICK)?;
+        }
+
         self.model.end_disturbance(position);
         disturb::end(&mut self.hubs, disturbance).with_context(|| format!("cannot end {}", to_word(&disturbance)))?;
         if !self.model.situation.has_any(Disturbance::cuts_connections) {
-            self.hubs.network.wait_until_connected()?;
+            self.hubs.wait_until_connected()?;
         }
 
         self.await_idle_and_advance_model(if disturbance == Disturbance::DaysPass {
@@ -267,10 +257,11 @@ impl Run<'_> {
             }
         }
 
-        self.await_idle_and_advance_model(ACTION_TIME)?;
+        self.await_idle_and_advance_model(disturb::SIGHTINGS_DELAY)?;
         self.check_outputs_and_record_faults(Output::value_variants())?;
         self.check_polled_copies()?;
         self.record_faults_and_untrack_objects(compare::find_receipt_faults(&self.hubs, &self.model, &self.uuids)?);
+        self.record_faults_and_untrack_objects(compare::find_undestroyed_copies(&self.hubs, &self.model, &self.uuids)?);
 
         // A slot that ended between two exports would make the first bundle incomplete.
         disturb::advance_clock_to_slot_end(&self.hubs)?;
@@ -284,25 +275,40 @@ impl Run<'_> {
 
         // An expiry shows only then, and nothing else may change.
         self.execute_steps(&[Step::Begin(Disturbance::DaysPass), Step::End])?;
+        self.check_outputs_and_record_faults(Output::COPIES)?;
         self.check_polled_copies()
+    }
+
+    /// Gives the hubs the time in which the last step must take effect, unless they have had it.
+    fn settle_last_step(&mut self) -> Result<()> {
+        if !self.is_settled {
+            return self.await_idle_and_advance_model(ACTION_TIME);
+        }
+        self.model.advance_to(self.hubs.clock.shifted.now()?);
+        Ok(())
     }
 
     fn await_idle_and_advance_model(&mut self, idle_time: Duration) -> Result<()> {
         self.hubs.clock.wait_until_idle(idle_time)?;
         self.poll_running_hubs()?;
+        self.is_settled = true;
         self.model.advance_to(self.hubs.clock.shifted.now()?);
         Ok(())
     }
 
-    /// Unlike people, polling clients also call a hub that is suspended or has a wrong clock.
+    /// Unlike people, clients also call a hub that is suspended, has a wrong clock, or is about to lose its disk.
     fn poll_running_hubs(&mut self) -> Result<()> {
         let running = self.hubs.network.running_hubs();
         for poller in &mut self.pollers {
-            // A restore forgets what a client fetched after the backup, and such a client must read everything again.
-            let awaits_restore = self.model.situation.has_at(poller.member, Disturbance::is_restore);
-            if running.contains(&(poller.member as usize)) && !awaits_restore {
+            if running.contains(&(poller.member as usize)) {
                 poller.poll(&self.hubs)?;
             }
+        }
+
+        if let Some(server) = &self.hubs.misp_server
+            && running.contains(&(Member::Lu as usize))
+        {
+            server.pull()?;
         }
         Ok(())
     }

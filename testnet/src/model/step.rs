@@ -53,6 +53,8 @@ pub(super) enum FirstLabel {
     Red,
     /// TLP:AMBER without recipients, which stays at the origin.
     Kept,
+    /// TLP:AMBER for the sharing group.
+    Group,
 }
 
 /// An object of AT. No two have a value in common, so one consortium can carry many.
@@ -113,6 +115,15 @@ pub(super) enum Action {
     EraseFromCase,
     Embargo,
     Expire,
+    /// A person at LU confirms a withdrawal of personal data.
+    ConfirmDestruction,
+    Sighting,
+    /// The partner asks about the first value, and the origin answers all holders. Both quote it.
+    Inquiry,
+    Alert,
+    AllClear,
+    /// An advisory under embargo, which the origin releases by itself.
+    Advisory,
 }
 
 impl Action {
@@ -121,8 +132,8 @@ impl Action {
         matches!(self, Self::Erase | Self::EraseAtRecipient | Self::EraseFromCase)
     }
 
-    pub(super) const CHANGES: [Self; 6] =
-        [Self::Publish, Self::Edit, Self::Share, Self::Note, Self::CaseEntry, Self::Comment];
+    pub(super) const CHANGES: [Self; 7] =
+        [Self::Publish, Self::Edit, Self::Share, Self::Note, Self::CaseEntry, Self::Comment, Self::Inquiry];
     pub(super) const RESTRICTIONS: [Self; 12] = [
         Self::RaiseObject,
         Self::RaiseToRed,
@@ -137,6 +148,13 @@ impl Action {
         Self::Embargo,
         Self::Expire,
     ];
+    /// Actions that need one other action, and are not paired with every restriction.
+    pub(super) const SEQUELS: [[Self; 2]; 4] = [
+        [Self::WithdrawPersonal, Self::ConfirmDestruction],
+        [Self::Alert, Self::AllClear],
+        [Self::Publish, Self::Sighting],
+        [Self::Publish, Self::Advisory],
+    ];
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -145,11 +163,15 @@ pub(super) enum Disturbance {
     StopRecipient,
     CrashOrigin,
     CrashRecipient,
+    // All hubs are off for 40 minutes, and AT starts first. It cannot sign until the others are back.
+    UnsignedOrigin,
     // These begin with a backup, and end with a lost disk, a restore and a recovery.
     RestoreOrigin,
     RestoreRecipient,
     // The disk is lost before the hub has backed up its last private openings at its peers.
     RestoreOriginEarly,
+    // The restored hub first runs for a while with no peer in reach, and so without a recovery.
+    RestoreRecipientAlone,
     // Like a restore, but the token is lost with the disk.
     DeadTokenOrigin,
     DeadTokenRecipient,
@@ -192,6 +214,8 @@ pub(super) enum Disturbance {
     RotateOrigin,
     RotateRecipient,
     LateMember,
+    // One recipient leaves the sharing group, and the other joins it.
+    Regroup,
     // Embargoes end, objects expire, and withdrawn copies are destroyed.
     DaysPass,
 }
@@ -210,6 +234,7 @@ impl Disturbance {
                 | RotateOrigin
                 | RotateRecipient
                 | LateMember
+                | Regroup
                 | DaysPass
         )
     }
@@ -221,17 +246,28 @@ impl Disturbance {
             StopOrigin | CrashOrigin | RestoreOrigin | RestoreOriginEarly | BlockOrigin | SuspendOrigin
             | QuorumSuspendOrigin | RotateOrigin | EmergencyStop | DaysPass | DeadTokenOrigin | ClockJumpOrigin
             | FullDiskOrigin | QuarantineOrigin | BreachOrigin | Hold | Approval | ApprovalAfterRestore | Denial
-            | Recall | StandingRule => Member::At,
-            StopRecipient | CrashRecipient | RestoreRecipient | Review | Refusal | Rejection | BlockRecipient
-            | SuspendRecipient | RotateRecipient | DeadTokenRecipient | ClockJumpRecipient | FullDiskRecipient
-            | BreachRecipient => Member::Lu,
+            | Recall | StandingRule | UnsignedOrigin | Regroup => Member::At,
+            StopRecipient
+            | CrashRecipient
+            | RestoreRecipient
+            | Review
+            | Refusal
+            | Rejection
+            | BlockRecipient
+            | SuspendRecipient
+            | RotateRecipient
+            | DeadTokenRecipient
+            | ClockJumpRecipient
+            | FullDiskRecipient
+            | BreachRecipient
+            | RestoreRecipientAlone => Member::Lu,
             LateMember => Member::Pt,
         }
     }
 
     /// Whether it is over as soon as it has begun.
     pub(super) fn is_instant(self) -> bool {
-        matches!(self, Self::RotateOrigin | Self::RotateRecipient | Self::LateMember | Self::DaysPass)
+        matches!(self, Self::RotateOrigin | Self::RotateRecipient | Self::LateMember | Self::Regroup | Self::DaysPass)
     }
 
     pub(super) fn is_crash(self) -> bool {
@@ -241,6 +277,15 @@ impl Disturbance {
     /// Whether its hub does not run.
     pub(super) fn is_outage(self) -> bool {
         self.is_crash() || matches!(self, Self::StopOrigin | Self::StopRecipient)
+    }
+
+    /// Whether it keeps this hub from running.
+    pub(super) fn stops(self, member: Member) -> bool {
+        if self == Self::UnsignedOrigin {
+            member != Member::At
+        } else {
+            self.is_outage() && self.affected_member() == member
+        }
     }
 
     pub(super) fn is_clock_jump(self) -> bool {
@@ -257,7 +302,11 @@ impl Disturbance {
 
     /// Whether some hubs have no session with each other while it lasts.
     pub(super) fn cuts_connections(self) -> bool {
-        self.is_outage() || self.is_clock_jump() || self.is_suspension() || self.is_block()
+        self.is_outage()
+            || self.is_clock_jump()
+            || self.is_suspension()
+            || self.is_block()
+            || self == Self::UnsignedOrigin
     }
 
     /// Whether it is a policy by which LU admits less.
@@ -284,7 +333,9 @@ impl Disturbance {
 
     /// Whether the hub loses what has happened since the beginning.
     pub(super) fn is_restore(self) -> bool {
-        matches!(self, Self::RestoreOrigin | Self::RestoreRecipient | Self::RestoreOriginEarly) || self.is_dead_token()
+        use Disturbance::*;
+        matches!(self, RestoreOrigin | RestoreRecipient | RestoreOriginEarly | RestoreRecipientAlone)
+            || self.is_dead_token()
     }
 
     pub(super) fn is_dead_token(self) -> bool {

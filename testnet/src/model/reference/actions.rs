@@ -4,42 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
 
-use super::state::{Admission, Content, FalsePositive, ObjectState, Situation, Text};
-use super::version::{Indicator, Label, Reader, Version, Visibility};
+use super::operation::Operation;
+use super::state::{Admission, Content, Destruction, FalsePositive, ObjectState, Situation, Text};
+use super::version::{Indicator, Label, Reader, TERM_S, Version, Visibility};
 use crate::model::marker::Marker;
 use crate::model::step::{Action, Channel, Disturbance, FirstLabel, Format, Member, Object};
 
 const FIRST_VALUES: usize = 4;
 /// A STIX bundle is the next version only if it keeps half of its objects.
 const VALUES_MIN: usize = 2;
-/// How long embargoes and retention last: longer than any run, unless days pass.
-const TERM_S: i64 = 2 * 86_400;
-
-/// What a person does at a hub.
-#[derive(Clone, Debug)]
-pub(in crate::model) enum Operation {
-    Publish(Version),
-    /// Sends a file that is outdated or withdrawn. The hub may refuse it, and nothing may change.
-    PublishStale(Version),
-    /// Corrects a withdrawn version that a restore may have lost. The hub may ask an operator to allow that first
-    /// (`docs/guides/recovery.md`).
-    CorrectLostVersion(Version),
-    /// Makes a version in the console's editor.
-    Correct(Version),
-    Share(BTreeSet<Marker>),
-    Note(String),
-    Comment(String),
-    /// Adds the object with a quote to its case. A new case has a name, and gets an entry without a quote too.
-    CaseEntry {
-        text: String,
-        new_case: Option<(Marker, String)>,
-    },
-    FalsePositive(Marker),
-    Withdraw {
-        class: &'static str,
-    },
-    Erase(Member, Marker),
-}
 
 impl ObjectState {
     /// Models the first publish of an object. Returns `None` if its channel cannot send its format or labels.
@@ -56,6 +29,9 @@ impl ObjectState {
         let can_be_kept =
             object.channel == Channel::Command && matches!(object.format, Format::Misp | Format::MispObjects);
         some_if(can_be_kept || object.first_label != FirstLabel::Kept)?;
+
+        let can_be_for_group = object.channel == Channel::Command && situation.can_release_to_group();
+        some_if(can_be_for_group || object.first_label != FirstLabel::Group)?;
 
         let mut version = build_empty_version(object, situation.now);
         let mut state = Self::new(object, &version);
@@ -81,6 +57,8 @@ impl ObjectState {
             holders: BTreeSet::new(),
             is_record_lost: false,
             admission: Admission::Admitted,
+            is_kept_out_of_lu: false,
+            destruction: Destruction::NotAsked,
             is_file_forgotten: false,
             may_have_lost_version: false,
             left_out: BTreeSet::new(),
@@ -93,6 +71,8 @@ impl ObjectState {
             is_kept: object.first_label == FirstLabel::Kept,
             erased: BTreeSet::new(),
             false_positives: BTreeMap::new(),
+            sightings: BTreeMap::new(),
+            notices: BTreeMap::new(),
         }
     }
 
@@ -101,6 +81,7 @@ impl ObjectState {
     /// `None` if the action is not possible now; the state may then be half changed, and must be discarded.
     pub(super) fn apply_action(&mut self, action: Action, situation: &Situation) -> Option<Operation> {
         some_if(self.can_attempt(action, situation) && self.fits_national_rules(action, situation))?;
+        some_if(self.fits_group(action, situation))?;
 
         // All actions on one value take the first, so that they affect each other.
         let first = *self.current.values.keys().next()?;
@@ -111,6 +92,10 @@ impl ObjectState {
             Action::Edit => self.replace_last_value_and_publish(self.current.label, situation),
             Action::EditWithRed => self.publish_edit_with_red_value(situation),
             Action::Share => self.add_values_to_shared_feed(first, situation),
+            Action::ConfirmDestruction => self.confirm_destruction(situation),
+            Action::Alert => self.send_alert(situation),
+            Action::AllClear => self.clear_alert(situation),
+            Action::Advisory => self.publish_advisory(situation),
 
             // The remaining actions need an object that is not withdrawn.
             _ if self.is_withdrawn => None,
@@ -122,10 +107,15 @@ impl ObjectState {
             }
             Action::CaseEntry => self.add_to_case(first, situation),
             Action::FalsePositive => self.report_false_positive(first, situation),
+            Action::Sighting => self.report_sighting(first, situation),
+            Action::Inquiry => self.ask_and_answer(first, situation),
 
             // Taking content back: the whole object, for the given reason, or one value in it.
-            Action::WithdrawError => self.withdraw("error"),
-            Action::WithdrawPersonal => self.withdraw("personal-data"),
+            Action::WithdrawError => self.withdraw("error", situation),
+            Action::WithdrawPersonal => {
+                self.schedule_destruction(situation);
+                self.withdraw("personal-data", situation)
+            }
             Action::Erase => self.erase_at_origin(first, situation),
             Action::EraseAtRecipient => self.erase_at_recipient(first, situation),
             Action::EraseFromCase => self.erase_from_case(situation),
@@ -179,6 +169,7 @@ impl ObjectState {
     }
 
     fn publish(&mut self, mut version: Version, situation: &Situation) -> Operation {
+        self.address_group(&mut version, situation);
         let needs_recipients = version.to.is_empty() && version.labels().any(|label| label > Label::Green);
         if needs_recipients && self.object.channel != Channel::Api && self.object.first_label != FirstLabel::Kept {
             version.to = [Member::Lu, Member::Ee].into();
@@ -208,11 +199,15 @@ impl ObjectState {
             [(Disturbance::Review, _)] => Admission::Held,
             _ => Admission::Refused,
         };
+        let is_new = version.time == situation.now;
+        self.is_kept_out_of_lu =
+            is_new && self.admission != Admission::Admitted && situation.can_admit_from_origin(Member::Lu);
         self.holders = Self::find_required_recipient_hubs(&version, situation, is_filtered);
 
         self.current = version;
         self.sent_at = situation.now;
         self.is_withdrawn = false;
+        self.destruction = Destruction::NotAsked;
     }
 
     /// The hubs that must get a new version. `is_filtered` says that LU's stricter policy would not admit it.
@@ -231,6 +226,9 @@ impl ObjectState {
 
     fn publish_again(&mut self, situation: &Situation) -> Operation {
         let file = self.last_file.clone();
+
+        // The file may become a next version, about which LU decides afresh.
+        self.is_kept_out_of_lu &= !self.is_file_forgotten && file == self.current;
 
         // A list with an erased value becomes a new edition without it, which a hub with a full disk has to wait for.
         let has_erased_value = file.values.keys().any(|value| self.erased.contains(&(Member::At, *value)));
@@ -362,6 +360,7 @@ impl ObjectState {
             // Fewer readers (only the hub `partner`), or less to read.
             Action::FewerRecipients if !version.only && channel != Channel::Api => {
                 version.only = true;
+                version.is_for_group = false;
                 version.to = [partner].into();
                 // Touch one value, because a STIX bundle with unchanged content would count as the same version.
                 version.values.get_mut(&first)?.modified = version.time;
@@ -386,6 +385,7 @@ impl ObjectState {
             text.holders.clear();
         }
         self.false_positives.values_mut().for_each(|report| *report = FalsePositive::Uncertain);
+        self.sightings.clear();
     }
 
     fn stop_requiring_texts_of_kind(&mut self, content: Content) {
@@ -394,7 +394,11 @@ impl ObjectState {
         }
     }
 
-    fn withdraw(&mut self, class: &'static str) -> Option<Operation> {
+    fn withdraw(&mut self, class: &'static str, situation: &Situation) -> Option<Operation> {
+        // What is only queued goes to nobody, so nobody need give a receipt.
+        if situation.is_queued(self.sent_at) {
+            self.holders.retain(|holder| *holder == Member::At);
+        }
         if let Some(waiting) = &self.waiting {
             self.holders = waiting.holders.iter().copied().chain([Member::At]).collect();
         }
@@ -414,6 +418,7 @@ impl ObjectState {
             version.emptied_label = self.current.emptied_label.max(erased_label);
         }
         self.set_current_version_and_holders(version, situation);
+        self.stop_requiring_former_member(situation);
         self.erased.insert((Member::At, value));
         self.stop_requiring_quotes_and_reports();
         Some(Operation::Erase(Member::At, value))
@@ -459,7 +464,7 @@ impl ObjectState {
         Some(Operation::Share(self.shared.values.clone()))
     }
 
-    fn can_read(&self, member: Member, value: Marker, ceiling: Label, situation: &Situation) -> bool {
+    pub(super) fn can_read(&self, member: Member, value: Marker, ceiling: Label, situation: &Situation) -> bool {
         let reader = Reader {
             member,
             ceiling,
@@ -475,7 +480,7 @@ impl ObjectState {
             && self.decide_visibility_in_current_version(value, reader, situation) == Visibility::Must
     }
 
-    fn record_partner_text(
+    pub(super) fn record_partner_text(
         &mut self,
         content: Content,
         quoted: Option<Marker>,
@@ -492,7 +497,7 @@ impl ObjectState {
             self.stop_requiring_texts_of_kind(Content::Comment);
         }
         let marker = self.register_new_marker(content, situation.now);
-        self.texts.insert(marker, Text { quoted, label, written_at: situation.now, holders });
+        self.texts.insert(marker, Text { author, quoted, label, written_at: situation.now, holders });
         Some(marker.to_remark(quoted))
     }
 
@@ -515,7 +520,7 @@ fn build_empty_version(object: Object, time: i64) -> Version {
         FirstLabel::Green => (Label::Green, BTreeSet::new()),
         FirstLabel::Mixed => (Label::Green, [object.partner].into()),
         FirstLabel::Amber => (Label::Amber, [Member::Lu, Member::Ee].into()),
-        FirstLabel::Kept => (Label::Amber, BTreeSet::new()),
+        FirstLabel::Kept | FirstLabel::Group => (Label::Amber, BTreeSet::new()),
         FirstLabel::Red => (Label::Red, [Member::Lu, Member::Ee].into()),
     };
     Version {
@@ -526,6 +531,7 @@ fn build_empty_version(object: Object, time: i64) -> Version {
         emptied_label: None,
         to,
         only: false,
+        is_for_group: object.first_label == FirstLabel::Group,
         inherited_ceiling: None,
         is_limited: false,
         has_standing_rule: false,

@@ -33,7 +33,7 @@ impl ObjectState {
                 fallback.is_promised &= fallback.version.labels().all(|label| label < Label::Red)
             }
             Publish | Share | Note | CaseEntry | Comment | AddRecipient | FalsePositive | EraseAtRecipient
-            | EraseFromCase => {}
+            | EraseFromCase | ConfirmDestruction | Sighting | Inquiry | Alert | AllClear | Advisory => {}
         }
     }
 }

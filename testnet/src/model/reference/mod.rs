@@ -2,7 +2,11 @@
 
 mod actions;
 mod fallback;
+mod feedback;
+mod group;
 mod national;
+mod notices;
+mod operation;
 mod overlap;
 mod state;
 mod version;
@@ -10,12 +14,12 @@ mod visibility;
 
 use std::collections::BTreeMap;
 
-pub(super) use self::actions::Operation;
-use self::state::{Admission, FalsePositive};
+pub(super) use self::operation::Operation;
+use self::state::{Admission, Destruction, FalsePositive};
 pub(super) use self::state::{Content, ObjectState, Situation};
 pub(super) use self::version::{Indicator, Label, Reader, Version, Visibility};
 use super::marker::Marker;
-use super::step::{Action, Disturbance, Member, Object};
+use super::step::{Action, Channel, Disturbance, Member, Object};
 
 /// How far [`Disturbance::DaysPass`] moves the clock: past embargoes, retention and the 72 hours until destruction.
 pub(super) const DAYS_S: i64 = 74 * 3_600;
@@ -44,6 +48,13 @@ impl Model {
             return None;
         }
 
+        // The API and the console work on the stored version, and not on one in the queue.
+        let is_direct =
+            object.channel == Channel::Command || matches!(action, Action::WithdrawError | Action::WithdrawPersonal);
+        if self.situation.has(Disturbance::UnsignedOrigin) && (!is_direct || action == Action::AllClear) {
+            return None;
+        }
+
         let (state, operation) = match self.objects.get(&object.number).cloned() {
             Some(mut state) => {
                 let operation = state.apply_action(action, &self.situation)?;
@@ -62,6 +73,10 @@ impl Model {
 
     /// Decides whether `reader` must, may or must not see a marker of an object.
     pub(super) fn expected_visibility(&self, state: &ObjectState, marker: Marker, reader: Reader) -> Visibility {
+        if self.situation.is_lu_alone {
+            return self.decide_visibility_while_alone(state, marker, reader);
+        }
+
         match self.situation.ended {
             Some(ended) => self.decide_visibility_after_first_end(ended, state, marker, reader),
             None => state.expected_visibility(marker, reader, &self.situation),
@@ -90,6 +105,13 @@ impl Model {
             self.objects.values_mut().for_each(ObjectState::remember_fallback);
         }
 
+        if disturbance == Disturbance::Regroup {
+            self.situation.is_regrouped = !self.situation.is_regrouped;
+            for state in self.objects.values_mut() {
+                state.regroup(&self.situation);
+            }
+        }
+
         self.situation.ongoing.push((disturbance, self.situation.now));
         self.relax_admission_in_overlap();
         if disturbance == Disturbance::DaysPass {
@@ -104,6 +126,7 @@ impl Model {
             return false;
         }
 
+        self.situation.is_lu_alone = false;
         let (disturbance, since) = self.situation.ongoing.remove(position);
         let other = self.situation.ended.or(self.situation.ongoing.first().map(|(other, _)| *other));
         self.situation.ended = (!self.situation.ongoing.is_empty()).then_some(disturbance);
@@ -126,6 +149,14 @@ fn update_expectations_after_disturbance(
     if disturbance.is_restore() {
         relax_expectations_after_restore(state, disturbance.affected_member(), since);
         state.relax_after_overlapped_restore(disturbance.affected_member(), other, since);
+        state.relax_notices_after_restore(disturbance, since);
+    }
+
+    // Only a person's rejection outlasts the policy. A restored origin may send the version as a new one.
+    let ends_policy = matches!(disturbance, Disturbance::Review | Disturbance::Refusal);
+    let restores_origin = disturbance.is_restore() && disturbance.affected_member() == Member::At;
+    if (ends_policy || restores_origin) && state.sent_at > since {
+        state.is_kept_out_of_lu = false;
     }
     state.is_record_lost |= disturbance == Disturbance::RestoreOriginEarly && state.sent_at > since;
 
@@ -141,7 +172,18 @@ fn update_expectations_after_disturbance(
 
 fn needs_release_by_origin(action: Action) -> bool {
     use Action::*;
-    !matches!(action, WithdrawError | WithdrawPersonal | Share | Note | Comment | FalsePositive | EraseAtRecipient)
+    !matches!(
+        action,
+        WithdrawError
+            | WithdrawPersonal
+            | Share
+            | Note
+            | Comment
+            | FalsePositive
+            | EraseAtRecipient
+            | ConfirmDestruction
+            | Sighting
+    )
 }
 
 /// Stops requiring what `member` may lose when it is restored from a backup made at `backup_time`.
@@ -152,6 +194,11 @@ fn relax_expectations_after_restore(state: &mut ObjectState, member: Member, bac
     make_unshared_version_optional(state, member, backup_time);
     state.is_file_forgotten |= member == Member::At && state.sent_at > backup_time;
     state.may_have_lost_version |= state.is_file_forgotten;
+
+    // No hub gives back what is withdrawn.
+    if member == Member::Lu && state.sent_at > backup_time && state.destruction == Destruction::Scheduled {
+        state.destruction = Destruction::NotAsked;
+    }
 
     // Only the partner writes draft comments and reports false positives.
     if member == state.object.partner {
@@ -190,6 +237,7 @@ fn make_recent_annotations_optional(state: &mut ObjectState, backup_time: i64) {
             text.holders.clear();
         }
     }
+    state.sightings.retain(|_, time| *time <= backup_time);
     for report in state.false_positives.values_mut() {
         if matches!(*report, FalsePositive::Reported { time, .. } if time > backup_time) {
             *report = FalsePositive::Uncertain;

@@ -28,7 +28,8 @@ impl ObjectState {
             return false;
         }
 
-        let has_other_cause = action == Embargo || self.current.embargo_until.is_some() || self.is_withdrawn;
+        let has_other_cause =
+            matches!(action, Embargo | Advisory | Inquiry) || self.current.embargo_until.is_some() || self.is_withdrawn;
         !(has_rules && has_other_cause)
     }
 

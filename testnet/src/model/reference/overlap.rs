@@ -33,7 +33,7 @@ impl Situation {
 
     /// The same time without any disturbance.
     fn undisturbed(&self) -> Self {
-        Self { ongoing: Vec::new(), ended: None, ..self.clone() }
+        Self { ongoing: Vec::new(), ended: None, is_lu_alone: false, ..self.clone() }
     }
 }
 
@@ -49,13 +49,21 @@ fn is_beyond_the_model(one: Disturbance, other: Disturbance) -> bool {
         || are_both(Disturbance::sets_versions_aside)
         || (is_same_hub && are_both(Disturbance::is_outage))
         || (one.has_national_rules() && !is_recipients_outage)
+        // These need the other hubs, or the origin's signature.
+        || (one == Disturbance::UnsignedOrigin && needs_all_hubs_to_begin(other))
         // A suspension would end by itself.
         || (one == Disturbance::DaysPass && other.is_suspension())
 }
 
+fn needs_all_hubs_to_begin(disturbance: Disturbance) -> bool {
+    use Disturbance::*;
+    matches!(disturbance, RotateOrigin | LateMember | SuspendOrigin | SuspendRecipient)
+}
+
 /// Whether an operator can work at a hub during a disturbance.
 fn takes_orders(member: Member, ongoing: Disturbance) -> bool {
-    ongoing.affected_member() != member || !(ongoing.is_outage() || ongoing.is_clock_jump() || ongoing.is_full_disk())
+    let is_impaired = ongoing.affected_member() == member && (ongoing.is_clock_jump() || ongoing.is_full_disk());
+    !ongoing.stops(member) && !is_impaired
 }
 
 /// The hubs at which somebody has to work to begin a disturbance, or to end it.
@@ -66,12 +74,14 @@ fn list_hubs_to_begin(disturbance: Disturbance) -> Vec<Member> {
         BlockRecipient | BreachRecipient => vec![Member::At],
         SuspendOrigin | SuspendRecipient | QuorumSuspendOrigin | DaysPass => Vec::new(),
         LateMember => vec![Member::At],
+        UnsignedOrigin | RestoreRecipientAlone => vec![Member::At, Member::Lu],
         _ => vec![disturbance.affected_member()],
     }
 }
 
 fn can_end_during(ending: Disturbance, other: Disturbance) -> bool {
-    if ending.is_instant() || ending.is_outage() || ending.is_clock_jump() || ending.is_full_disk() {
+    let starts_hubs = ending.is_outage() || ending == Disturbance::UnsignedOrigin;
+    if ending.is_instant() || starts_hubs || ending.is_clock_jump() || ending.is_full_disk() {
         return true;
     }
 
@@ -82,7 +92,7 @@ fn can_end_during(ending: Disturbance, other: Disturbance) -> bool {
 
     // `hub recover` waits for peers, which have no session with a suspended hub.
     let is_shut_out = other.is_suspension() && other.affected_member() == ending.affected_member();
-    !(ending.is_restore() && is_shut_out)
+    !(ending.is_restore() && (is_shut_out || other == Disturbance::UnsignedOrigin))
         && list_hubs_to_begin(ending).iter().all(|member| takes_orders(*member, other))
 }
 
@@ -100,13 +110,47 @@ impl Model {
         }
     }
 
+    /// Call it when the restored LU has started with no peer in reach. The end of that disturbance brings the peers back.
+    pub(in crate::model) fn isolate_restored_lu(&mut self) {
+        self.remember_what_lu_knows(Disturbance::RestoreRecipientAlone);
+        self.situation.is_lu_alone = true;
+    }
+
+    /// Without peers, LU has only its backup and its journal. It may serve an outdated version, but nothing that it knew to be
+    /// withdrawn or erased, and nothing that it had kept out.
+    pub(super) fn decide_visibility_while_alone(
+        &self,
+        state: &ObjectState,
+        marker: Marker,
+        reader: Reader,
+    ) -> Visibility {
+        let Some(known) = self.find_state_known_to_lu(marker) else { return Visibility::May };
+        let is_erased = [Member::At, Member::Lu].iter().any(|member| known.erased.contains(&(*member, marker)));
+        let is_excluded = known.is_withdrawn || is_erased || known.is_value_kept_out_of_lu(marker);
+
+        let undisturbed = self.situation.undisturbed();
+        let is_hidden =
+            |state: &ObjectState| state.expected_visibility(marker, reader, &undisturbed) == Visibility::MustNot;
+        if known.markers[&marker].0 == Content::Value && is_excluded && is_hidden(known) && is_hidden(state) {
+            return Visibility::MustNot;
+        }
+        Visibility::May
+    }
+
+    fn find_state_known_to_lu(&self, marker: Marker) -> Option<&ObjectState> {
+        self.known_to_lu.get(&marker.object).filter(|known| known.markers.contains_key(&marker))
+    }
+
     /// In an overlap, the model does not know under which policy LU gets to see a version.
     pub(super) fn relax_admission_in_overlap(&mut self) {
         if self.situation.ongoing.len() < 2 || !self.situation.has_any(Disturbance::limits_admission) {
             return;
         }
 
+        // A crash may come before LU has met the version.
+        let has_crash = self.situation.has_any(Disturbance::is_crash);
         for state in self.objects.values_mut().filter(|state| state.sent_at > self.situation.since) {
+            state.is_kept_out_of_lu &= !has_crash;
             if state.current.strictest_label_at(Member::Lu) > Some(Label::Green) {
                 state.admission = Admission::Refused;
                 state.holders.remove(&Member::Lu);
@@ -124,7 +168,7 @@ impl Model {
         reader: Reader,
     ) -> Visibility {
         // A quarantine is meant to go back.
-        if state.markers[&marker].0 != Content::Value
+        if !matches!(state.markers[&marker].0, Content::Value | Content::Alert)
             || ended.has_quarantine()
             || self.situation.has_any(Disturbance::has_quarantine)
         {
@@ -132,7 +176,7 @@ impl Model {
         }
 
         let undisturbed = self.situation.undisturbed();
-        let known = self.known_to_lu.get(&marker.object).filter(|known| known.markers.contains_key(&marker));
+        let known = self.find_state_known_to_lu(marker);
         let before = known.map(|known| known.expected_visibility(marker, reader, &undisturbed));
 
         match (before, state.expected_visibility(marker, reader, &undisturbed)) {

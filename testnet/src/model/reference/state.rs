@@ -16,6 +16,9 @@ pub(in crate::model) struct Situation {
     /// When the first of them began.
     pub(super) since: i64,
     pub(super) has_late_member: bool,
+    pub(super) is_regrouped: bool,
+    /// Whether the restored LU runs with no peer in reach.
+    pub(super) is_lu_alone: bool,
     /// The hubs that the officer has suspended so far.
     pub(super) once_suspended: BTreeSet<Member>,
 }
@@ -41,8 +44,10 @@ impl Situation {
 
     /// Whether a hub runs with the right time.
     pub(super) fn is_running(&self, member: Member) -> bool {
-        let is_halted = self.has_at(member, |disturbance| disturbance.is_outage() || disturbance.is_clock_jump());
-        !is_halted && (member != Member::Pt || self.has_late_member)
+        let is_stopped = self.has_any(|disturbance| disturbance.stops(member));
+        !is_stopped
+            && !self.has_at(member, Disturbance::is_clock_jump)
+            && (member != Member::Pt || self.has_late_member)
     }
 
     /// Whether a hub runs with the right time, and is a member in good standing.
@@ -52,7 +57,17 @@ impl Situation {
 
     /// Whether the model expects anything of a hub's outputs.
     pub(in crate::model) fn is_compared(&self, member: Member) -> bool {
-        if self.ended.is_some() { member == Member::Lu && self.is_running(member) } else { self.is_active(member) }
+        if self.ended.is_some() || self.is_lu_alone {
+            return member == Member::Lu && self.is_running(member);
+        }
+
+        // The manual does not say what a hub serves of its queue.
+        self.is_active(member) && !self.has(Disturbance::UnsignedOrigin)
+    }
+
+    /// Whether what the origin was given at `time` waits for its signature.
+    pub(super) fn is_queued(&self, time: i64) -> bool {
+        self.has_begun_before(time, |disturbance| disturbance == Disturbance::UnsignedOrigin)
     }
 
     /// Whether a hub can know what the origin has done.
@@ -99,11 +114,35 @@ pub(in crate::model) enum Content {
     Comment,
     /// A name in the description of a joint case.
     CaseName,
+    /// A request for information, or its answer.
+    Message,
+    /// The title of an alert.
+    Alert,
+    /// The title of an advisory.
+    Advisory,
 }
 
-/// A text that the partner wrote about the object.
+/// An alert or an advisory.
+#[derive(Clone, Debug)]
+pub(super) struct Notice {
+    pub(super) changed_at: i64,
+    pub(super) embargo_until: Option<i64>,
+    pub(super) is_cleared: bool,
+    pub(super) is_promised: bool,
+}
+
+/// What becomes of LU's copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Destruction {
+    NotAsked,
+    Scheduled,
+    Confirmed,
+}
+
+/// A text about the object.
 #[derive(Clone, Debug)]
 pub(super) struct Text {
+    pub(super) author: Member,
     pub(super) quoted: Option<Marker>,
     /// The strictest label of the object at that time.
     pub(super) label: Label,
@@ -170,6 +209,9 @@ pub(in crate::model) struct ObjectState {
     /// Whether the origin may have lost its record of the recipients. The console's editor and history need that.
     pub(super) is_record_lost: bool,
     pub(super) admission: Admission,
+    /// Whether LU has surely met the current version under its stricter policy, and nobody has released it since.
+    pub(super) is_kept_out_of_lu: bool,
+    pub(super) destruction: Destruction,
     /// Whether the origin has lost the digest of its last file, so that the same file may become the next version.
     pub(super) is_file_forgotten: bool,
     /// Whether the origin may have lost the content of any version, current or earlier.
@@ -188,6 +230,9 @@ pub(in crate::model) struct ObjectState {
     pub(super) is_kept: bool,
     pub(super) erased: BTreeSet<(Member, Marker)>,
     pub(super) false_positives: BTreeMap<Marker, FalsePositive>,
+    /// The sightings that the origin must get, each with its time.
+    pub(super) sightings: BTreeMap<Marker, i64>,
+    pub(super) notices: BTreeMap<Marker, Notice>,
 }
 
 impl ObjectState {

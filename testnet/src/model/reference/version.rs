@@ -7,6 +7,9 @@ use clap::ValueEnum;
 use crate::model::marker::Marker;
 use crate::model::step::Member;
 
+/// How long embargoes and retention last: longer than any run, unless days pass.
+pub(super) const TERM_S: i64 = 2 * 86_400;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(in crate::model) enum Label {
     Green,
@@ -72,6 +75,8 @@ pub(in crate::model) struct Version {
     /// The options `--to` and `--only`.
     pub(in crate::model) to: BTreeSet<Member>,
     pub(in crate::model) only: bool,
+    /// Whether `--group` names the hubs in `to`.
+    pub(in crate::model) is_for_group: bool,
     /// If the options are left out: the strictest label that the recipients have had.
     pub(in crate::model) inherited_ceiling: Option<Label>,
     /// Whether a national rule keeps all above TLP:GREEN from LU.

@@ -3,9 +3,9 @@
 use super::state::{
     Admission, Content, Fallback, FalsePositive, ObjectState, SharedFeed, Situation, Text, WaitingVersion,
 };
-use super::version::{Reader, Visibility};
+use super::version::{Label, Reader, Visibility};
 use crate::model::marker::Marker;
-use crate::model::step::{Disturbance, Member};
+use crate::model::step::{Disturbance, Format, Member};
 
 impl ObjectState {
     /// Decides whether `reader` must, may or must not see a marker of this object.
@@ -13,7 +13,7 @@ impl ObjectState {
         if self.erased.contains(&(reader.member, marker)) {
             return Visibility::MustNot;
         }
-        if !situation.can_receive_from_origin(reader.member) {
+        if !self.notices.contains_key(&marker) && !situation.can_receive_from_origin(reader.member) {
             return self.decide_visibility_while_disconnected(marker, reader, situation);
         }
 
@@ -27,7 +27,8 @@ impl ObjectState {
                 Visibility::MustNot
             }
             Content::CaseName => Visibility::May,
-            Content::Note | Content::CaseEntry | Content::Comment => {
+            Content::Alert | Content::Advisory => self.notices[&marker].decide_visibility(reader, situation),
+            Content::Note | Content::CaseEntry | Content::Comment | Content::Message => {
                 self.decide_text_visibility(&self.texts[&marker], reader, situation)
             }
         }
@@ -64,12 +65,27 @@ impl ObjectState {
             visibility = combine_with_fallback(visibility, earlier, reader.member, situation);
         }
 
+        if reader.member == Member::Lu && self.may_be_destroyed_by_erasure_at_lu() {
+            visibility = visibility.min(Visibility::May);
+        }
+
         visibility = visibility.max(self.decide_visibility_in_shared_feed(marker, reader.member, situation));
         if reader.finds_leftovers && self.may_show_quoted_or_deleted(marker, reader, situation) {
             visibility = visibility.max(Visibility::May);
         }
 
         visibility.min(self.max_visibility_after_false_positive(marker, reader, situation))
+    }
+
+    /// An erasure destroys all of a copy that a MISP server has pulled (`docs/reference/sensitive-content.md`).
+    pub(super) fn may_be_destroyed_by_erasure_at_lu(&self) -> bool {
+        self.object.format != Format::Stix && self.erased.iter().any(|(member, _)| *member == Member::Lu)
+    }
+
+    /// Whether LU's policy or reviewer has kept this value of the current version out.
+    pub(super) fn is_value_kept_out_of_lu(&self, marker: Marker) -> bool {
+        let value = self.current.values.get(&marker);
+        self.is_kept_out_of_lu && value.is_some_and(|value| value.label > Label::Green)
     }
 
     /// Whether a hub keeps the current version out of its outputs, because of a quarantine or a full disk.
@@ -139,7 +155,7 @@ impl ObjectState {
         reader: Reader,
         situation: &Situation,
     ) -> Visibility {
-        if self.is_withdrawn {
+        if self.is_withdrawn || (reader.member == Member::Lu && self.is_value_kept_out_of_lu(marker)) {
             return Visibility::MustNot;
         }
 
@@ -182,12 +198,12 @@ impl ObjectState {
     /// A text follows its object, and the value that it quotes (`docs/guides/cases.md`).
     fn decide_text_visibility(&self, text: &Text, reader: Reader, situation: &Situation) -> Visibility {
         let is_new = situation.sets_aside(text.written_at);
-        if is_new && situation.has_quarantined(reader.member, self.object.partner) {
+        if is_new && situation.has_quarantined(reader.member, text.author) {
             return Visibility::MustNot;
         }
 
         // Its author withdraws it, once that hub knows.
-        if !situation.can_admit_from_origin(self.object.partner) {
+        if !situation.can_admit_from_origin(text.author) {
             return Visibility::May;
         }
 
