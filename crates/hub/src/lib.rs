@@ -18,6 +18,7 @@
 //! | [`suppression`] | What must not be published again |
 //! | [`benign`] | Values that must not be blocked |
 //! | [`review`] | Review queue and quality checks |
+//! | [`serving`] | Whether a stored copy is served |
 //! | [`publish`] | Plan, hold, release |
 //! | [`withdrawal`] | Withdrawals, destruction, legal holds |
 //! | [`quarantine`] | Setting aside what another hub has sent |
@@ -66,6 +67,7 @@ pub mod publish;
 pub mod quarantine;
 pub mod retention;
 pub mod review;
+pub mod serving;
 pub mod sightings;
 pub mod sites;
 pub mod startup;

@@ -35,16 +35,16 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 use cresset_provenance::{Store, StoreError};
 use tokio::sync::watch;
 
-use crate::catalog::superseded::{self, UnservedSuccessor};
 use crate::catalog::{ChangeKind, CurrentVersion};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::log::LocalLog;
-use crate::log::records::find_entry;
+
 use crate::membership::MembershipSnapshot;
 use crate::publish::Publisher;
 use crate::publish::derived::dependents::{find_transitive_dependents, list_known_inputs};
 use crate::publish::derived::{decode_strictest_class, find_missing_restriction};
+use crate::serving;
 use crate::state::orders::{HubQuarantine, OperatorDecision, QuarantineTransition};
 use crate::tables::Table;
 use crate::text::format_utc_time;
@@ -235,15 +235,13 @@ impl VersionFilter for QuarantineFilter {
     /// A restriction counts even if it is in quarantine, since it may be genuine.
     fn allows_fallback(&self, earlier: &ObjectRecord, later: &[ObjectRecord]) -> Result<bool, StoreError> {
         let Some(store) = self.store.upgrade() else { return Ok(false) };
-        if later.iter().any(|version| may_restrict(version, earlier))
-            || UnservedSuccessor::find_for_copy(&store, &earlier.object)?.is_some()
-        {
+        if later.iter().any(|version| may_restrict(version, earlier)) {
             return Ok(false);
         }
 
         // Only the owner can compare the parts that this hub was not given.
-        let Some(entry) = find_entry(&store, &earlier.object.log, earlier.object.index)? else { return Ok(false) };
-        Ok(!superseded::is_superseded_or_withdrawn(&store, &entry.leaf.hash())?)
+        let exclusions = serving::load_exclusions(&store, &earlier.object.uuid)?;
+        Ok(serving::find_cause(&earlier.object, later, &exclusions).is_none())
     }
 }
 

@@ -10,7 +10,7 @@ use crate::envelopes::{EnvelopeRetention, StatusRow, delete_envelope};
 use crate::erasure::DataKeyId;
 use crate::error::Result;
 use crate::queues::statements;
-use crate::record::{ObjectRecord, ObjectStatus, Queue, QueueNumber};
+use crate::record::{ObjectRecord, Queue, QueueNumber};
 use crate::schema::{Cf, Key, parse_trailing_number};
 use crate::store::Store;
 
@@ -115,7 +115,7 @@ impl Store {
         for ObjectDecision { disposition, record, .. } in decisions {
             let receipt = match disposition {
                 ObjectDisposition::Destroyed(receipt) => {
-                    self.objects.delete_content_and_set_status(&mut batch, &record.object, ObjectStatus::Withdrawn)?;
+                    self.objects.delete_content(&mut batch, &record.object)?;
                     destroyed += 1;
                     receipt
                 }

@@ -87,24 +87,11 @@ impl Objects {
         self.read_payload(object)?.map(PayloadReader::into_bytes).transpose()
     }
 
-    /// Changes an object's status.
-    pub fn set_status(&self, object: &ObjectRef, standing: ObjectStatus) -> Result<()> {
-        let _commit = self.db.lock_commit();
-        let Some((key, record)) = self.catalog.read_stored_record(object)? else { return Ok(()) };
-        let mut batch = self.db.new_batch();
-        put_status(&mut batch, &key, record, standing)?;
-        batch.commit()
-    }
-
     /// Erases an object: its data key first, then payload, title, marking and index entries. Only an empty record remains.
     ///
     /// # Errors
     /// I/O errors; the call can be repeated.
     pub fn erase_object(&self, object: &ObjectRef) -> Result<()> {
-        self.destroy_object(object, ObjectStatus::Withdrawn)
-    }
-
-    pub(crate) fn destroy_object(&self, object: &ObjectRef, standing: ObjectStatus) -> Result<()> {
         let _commit = self.db.lock_commit();
         let Some((key, record)) = self.catalog.read_stored_record(object)? else { return Ok(()) };
         if record.data_key.is_some() {
@@ -112,7 +99,7 @@ impl Objects {
         }
 
         let mut batch = self.db.new_batch();
-        self.delete_content_and_set_status(&mut batch, object, standing)?;
+        self.delete_content(&mut batch, object)?;
         batch.commit()?;
         self.db.compact(Cf::Payload, key.as_ref());
         self.db.compact(Cf::Object, key.as_ref());
@@ -122,14 +109,9 @@ impl Objects {
     /// Deletes the content of one version of a shared document (an object) and everything derived from it, for
     /// example after its owner has withdrawn it.
     ///
-    /// Its record stays as a tombstone with the status `standing`, or `Dropped` if it was dropped before or is held under another hub's UUID.
+    /// Its record stays as a tombstone with the status `Withdrawn`, or `Dropped` if it was dropped before or is held under another hub's UUID.
     /// Does nothing if the version is unknown.
-    pub(crate) fn delete_content_and_set_status(
-        &self,
-        batch: &mut Batch<'_>,
-        object: &ObjectRef,
-        standing: ObjectStatus,
-    ) -> Result<()> {
+    pub(crate) fn delete_content(&self, batch: &mut Batch<'_>, object: &ObjectRef) -> Result<()> {
         let Some((key, mut record)) = self.catalog.read_stored_record(object)? else { return Ok(()) };
 
         // The status `Withdrawn` hides all versions of the object, and `Dropped` only this copy. A copy that was already
@@ -137,7 +119,7 @@ impl Objects {
         let standing = match record.standing {
             ObjectStatus::Dropped => ObjectStatus::Dropped,
             ObjectStatus::Held if self.catalog.has_other_owner(&record)? => ObjectStatus::Dropped,
-            _ => standing,
+            _ => ObjectStatus::Withdrawn,
         };
 
         // Note the old state for the feed that tells clients of changes. Then delete the cached derived data

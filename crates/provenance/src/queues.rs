@@ -19,8 +19,8 @@ use crate::erasure::{DataKeyId, EncryptionContext};
 use crate::error::{Result, StoreError};
 use crate::keys::Keys;
 use crate::logs::{Logs, inbox};
-use crate::objects::{NewPayload, Objects, PayloadReader, PayloadWriter, put_status};
-use crate::record::{EncryptedItem, ObjectRef, ObjectStatus};
+use crate::objects::{NewPayload, Objects, PayloadReader, PayloadWriter};
+use crate::record::EncryptedItem;
 use crate::schema::{Cf, Key, LogNumber, parse_trailing_number};
 
 pub use crate::logs::inbox::{InboxEntry, InboxWaitReason};
@@ -313,32 +313,6 @@ impl Queues {
         Ok(Some((key, ciphertext)))
     }
 
-    /// Applies a reviewer's decision on an object held for review, and queues a receipt (statement) for the publishing hub.
-    ///
-    /// # Errors
-    /// [`StoreError::UnknownLog`], I/O errors; the call can be repeated.
-    pub fn rule_on(
-        &self,
-        number: QueueNumber,
-        object: &ObjectRef,
-        ruling: HeldObjectDecision,
-        statement: &[u8],
-    ) -> Result<()> {
-        if ruling == HeldObjectDecision::Drop {
-            self.objects.destroy_object(object, ObjectStatus::Dropped)?;
-        }
-
-        let (_commit, mut batch) = self.db.begin_commit();
-        if ruling == HeldObjectDecision::Admit {
-            let stored = self.objects.catalog.read_stored_record(object)?;
-            let (key, record) = stored.ok_or(StoreError::Inconsistent { what: "review" })?;
-            put_status(&mut batch, &key, record, ObjectStatus::Admitted)?;
-        }
-        statements::enqueue_statements(&mut batch, vec![statement.to_vec()])?;
-        batch.delete(Cf::Review, Key::from_number(number.0));
-        batch.commit()
-    }
-
     /// Returns a writer for a document, which is temporary until it is passed to [`Queues::enqueue`].
     ///
     /// # Errors
@@ -372,15 +346,6 @@ pub(crate) fn compute_leaf_outbox_number(log: LogNumber, index: LeafIndex, row: 
     let log = u64::from(log.0) % (1 << LOG_BITS);
     let index = index.0.min((1 << INDEX_BITS) - 1);
     BY_LEAF | (((log << INDEX_BITS) | index) << ROW_BITS) | row
-}
-
-/// A reviewer's decision about another hub's object.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HeldObjectDecision {
-    /// Serve the object from now on.
-    Admit,
-    /// Destroy the object.
-    Drop,
 }
 
 /// A new queue entry with its document.

@@ -11,7 +11,7 @@ use crate::db::{Batch, PiecesId, PiecesRef, decode_row, split_large_value_key};
 use crate::erasure::{DataKeyId, DataKeys};
 use crate::error::{Result, StoreError, none_if_payload_unreadable};
 use crate::own_log::DurableAppend;
-use crate::record::{EncryptedItem, ObjectKeyRecord, ObjectStatus, Queue, QueueNumber};
+use crate::record::{EncryptedItem, ObjectKeyRecord, Queue, QueueNumber};
 use crate::schema::{Cf, SLOTS_PER_SEGMENT, parse_trailing_number, prefix_end, range_end};
 use crate::store::Store;
 
@@ -140,9 +140,7 @@ impl Store {
         let (_commit, mut batch) = self.db.begin_commit();
         for item in &items {
             match item {
-                EncryptedItem::Object(object) => {
-                    self.objects.delete_content_and_set_status(&mut batch, object, ObjectStatus::Withdrawn)?
-                }
+                EncryptedItem::Object(object) => self.objects.delete_content(&mut batch, object)?,
                 EncryptedItem::Document(queue, number) => queue.delete_entry_and_document(&mut batch, *number)?,
             }
         }

@@ -24,6 +24,12 @@ pub struct WithdrawalBatch {
     pub statements: Vec<Vec<u8>>,
 }
 
+impl WithdrawalBatch {
+    pub const fn is_empty(&self) -> bool {
+        self.standings.is_empty() && self.erased.is_empty() && self.cursors.is_empty() && self.statements.is_empty()
+    }
+}
+
 impl Store {
     /// Destroys the data keys of the erased objects, then writes everything else in one batch.
     ///
@@ -70,7 +76,7 @@ impl Store {
                 && record.data_key.is_some()
             {
                 data_keys.extend(self.objects.find_data_key_to_destroy(key.as_ref(), &record)?);
-                self.objects.delete_content_and_set_status(batch, object, ObjectStatus::Withdrawn)?;
+                self.objects.delete_content(batch, object)?;
                 rows.push(key);
             }
         }

@@ -177,7 +177,9 @@ async fn the_options_of_a_plan_survive_edit_and_its_text_survives_undo() {
     let address = format!("/write?draft={}", read_input(&editor, "draft"));
     let typed = [("title", "Corrected"), ("label", "amber")];
     let first = submit_editor(&author, &editor, &typed).await;
-    author.submit(&first, &[("action", "plan"), ("to", "ee.hub.example"), ("hold", "300")]).await;
+    // Leaving LU out would end the version that the form corrects.
+    let options = [("action", "plan"), ("to", "ee.hub.example"), ("to", "lu.hub.example"), ("hold", "300")];
+    author.submit(&first, &options).await;
 
     let plan = submit_editor(&author, &author.get(&address).await.text(), &typed).await;
     let page = author.get(&plan).await.text();

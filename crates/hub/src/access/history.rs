@@ -16,9 +16,8 @@ use super::open::AuthorisedView;
 use super::reader::Reader;
 use super::service::AccessService;
 use crate::catalog::ownership::load_accepted_versions;
-use crate::catalog::superseded;
+use crate::serving::{self, WithdrawalCase};
 use crate::tables::Table;
-use crate::withdrawal::WithdrawalCase;
 
 /// Why a principal no longer sees an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,8 +60,7 @@ impl UnitHistory {
 }
 
 /// What has become of a version at this hub.
-///
-/// The record says `Withdrawn` whatever the reason; the reason is stored when it arises.
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VersionStatus {
     /// Nothing has removed it. It need not be the current version.
@@ -91,7 +89,7 @@ impl Reader<'_> {
 
     /// Whether a version counts as withdrawn only because it is superseded. A destroyed version costs no read.
     pub fn is_superseded(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
-        handle.record.as_ref().map_or(Ok(false), |record| superseded::is_hidden(&self.access.log.store, record))
+        handle.record.as_ref().map_or(Ok(false), |record| serving::is_hidden(&self.access.log.store, record))
     }
 
     /// The newest edition of a feed that this hub has destroyed as outdated. The handles of such editions say that they are withdrawn.
@@ -166,7 +164,7 @@ impl Reader<'_> {
         if WithdrawalCase::get(store, &log, index)?.is_some() {
             return Ok(VersionStatus::Withdrawn);
         }
-        if superseded::is_hidden(store, record)? {
+        if serving::is_hidden(store, record)? {
             return Ok(VersionStatus::Superseded);
         }
         if Some(version) <= self.last_pruned_version(&uuid)? {

@@ -48,7 +48,7 @@ pub use lineage::InheritedMarkings;
 pub use list::{ObjectDescription, VisibleObject};
 pub use open::AuthorisedView;
 pub use output::{CarriedMarkings, Exit, OutputTarget, READERS_MAX, ReadLane, TransferBoundary};
-pub use reach::{ObjectTimes, record_admission};
+pub use reach::ObjectTimes;
 pub use reader::{ALL_OBJECTS, Principal, Reader, ScanStep};
 pub use service::{AccessService, AnchoringSummary, DefaultPap, GrowthLimit, HeldBackObject, HeldBackObjects};
 pub use sources::{ObjectSource, Reporter, SourceGrouper, SourceGroups};

@@ -10,8 +10,8 @@ use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::ObjectKind;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_protocol::object::schema::Schema;
+use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
-use cresset_provenance::{Store, StoreError};
 use minicbor::Encode;
 
 use super::grant::ReadGrant;
@@ -185,9 +185,4 @@ impl AuthorisedView {
         // Which elements a partial view has depends on hidden units.
         if self.is_partial() { ObjectTimes { observed: None, ..times } } else { times }
     }
-}
-
-/// Records that a reviewer admits a version of an object at `time`.
-pub fn record_admission(store: &Store, object: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
-    Table::Admissions.open(store).set_number(object.hyphenated(), time.0)
 }

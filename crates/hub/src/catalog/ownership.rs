@@ -166,17 +166,6 @@ impl Catalog {
         Ok(table.map_or_default(|table| table.victim_sectors()))
     }
 
-    /// Drops the local copies that no hub got, because another hub's object with their UUID is about to be admitted.
-    pub fn yield_unshared_copies(&self, uuid: &ObjectUuid) -> Result<(), StoreError> {
-        let copies = load_accepted_versions(&self.store, uuid)?;
-        if copies.is_empty() || !are_unshared_copies(self, &copies)? {
-            return Ok(());
-        }
-
-        tracing::warn!(object = uuid.hyphenated(), "another hub's object replaces an unshared one with its UUID");
-        copies.iter().try_for_each(|copy| self.store.objects.set_status(&copy.object, ObjectStatus::Dropped))
-    }
-
     /// The owner of a stored object, withdrawn or not, whoever may see it.
     pub fn find_owner(&self, object: &ObjectUuid) -> Result<Option<Owner>, StoreError> {
         self.find_owner_of_versions(&load_accepted_versions(&self.store, object)?)

@@ -1,93 +1,17 @@
-//! What this hub knows about superseded versions (`protocol-spec/13-withdrawal.md`, 13.8).
-//!
-//! A stored successor replaces its predecessors by itself. These rows cover a successor that is held, refused, unreadable or lost.
+//! The views that this hub's versions supersede, and those whose end it has read in a log (`protocol-spec/13-withdrawal.md`, 13.8).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_protocol::ids::{HubId, LeafIndex, LogId, NodeHash, ObjectUuid, ObjectVersion};
-use cresset_protocol::object::marking::Marking;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_protocol::ids::{HubId, LogId, NodeHash, ObjectUuid, ObjectVersion};
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use super::views::ReleasedView;
-use crate::tables::{RowChange, Table, leaf_name};
-
-/// Whether a copy is hidden because it is superseded. Its status is `Withdrawn`, but nobody has withdrawn or erased it.
-pub(crate) fn is_hidden(store: &Store, record: &ObjectRecord) -> Result<bool, StoreError> {
-    if record.standing != ObjectStatus::Withdrawn || record.data_key.is_none() {
-        return Ok(false);
-    }
-
-    Table::HiddenCopies.open(store).contains(leaf_name(&record.object.log, record.object.index))
-}
+use crate::tables::{RowChange, Table};
 
 /// Whether this hub has read in the log that a view is superseded or, for an own view, withdrawn.
 pub(crate) fn is_superseded_or_withdrawn(store: &Store, view: &NodeHash) -> Result<bool, StoreError> {
     Table::EndedViews.open(store).contains(view)
-}
-
-/// The newest version in a log that arrived here but was held, refused or unreadable.
-#[derive(Encode, Decode)]
-#[cbor(map)]
-pub(crate) struct UnservedSuccessor {
-    #[n(0)]
-    pub(crate) version: ObjectVersion,
-    #[n(1)]
-    pub(crate) index: LeafIndex,
-    /// The strictest marking in its view.
-    #[n(2)]
-    pub(crate) marking: Marking,
-}
-
-impl UnservedSuccessor {
-    /// The successor of a copy. It must also come later in the log, so that one excessive version number cannot block an object.
-    pub(crate) fn find_for_copy(store: &Store, copy: &ObjectRef) -> Result<Option<Self>, StoreError> {
-        let newest: Option<Self> = Table::UnservedSuccessors.open(store).get_cbor(Self::row_name(copy))?;
-        Ok(newest.filter(|newest| newest.version > copy.version && newest.index > copy.index))
-    }
-
-    /// The row's name includes the log, so that a hub which claims another's UUID affects only its own copies.
-    pub(crate) fn row_name(copy: &ObjectRef) -> String {
-        format!("{}/{}", copy.log, copy.uuid)
-    }
-}
-
-/// The newest version that came by direct delivery and replaced another. No peer can give it back after a restore.
-#[derive(Encode, Decode)]
-#[cbor(map)]
-pub(crate) struct DeliveredSuccessor {
-    #[n(0)]
-    pub(crate) object: ObjectRef,
-    /// The strictest marking in its view.
-    #[n(1)]
-    pub(crate) marking: Marking,
-}
-
-impl DeliveredSuccessor {
-    /// Journals it, unless it replaces nothing or has been overtaken.
-    pub(crate) fn store_if_newer_version(&self, store: &Store) -> Result<(), StoreError> {
-        let ObjectRef { uuid, version, log, .. } = self.object;
-        // The earlier version may be hidden already, because its supersession in the log can arrive first.
-        let versions = store.catalog.unfiltered_version_history(&uuid)?;
-        if versions.last().is_none_or(|newest| newest.object.version >= version) {
-            return Ok(());
-        }
-
-        Table::DeliveredSuccessors.open(store).set_cbor(format!("{log}/{uuid}"), self)
-    }
-
-    /// Those for which the store has neither that version nor a later one.
-    pub(crate) fn find_lost(store: &Store) -> Result<Vec<Self>, StoreError> {
-        let mut lost = Vec::new();
-        for successor in Table::DeliveredSuccessors.open(store).list_cbor::<Self>("")? {
-            let copies = store.catalog.object_records(&successor.object.uuid)?;
-            if copies.iter().all(|copy| copy.object.version < successor.object.version) {
-                lost.push(successor);
-            }
-        }
-        Ok(lost)
-    }
 }
 
 /// The versions of a local object that must not be served again, and where. Each number includes the versions before it.

@@ -19,7 +19,7 @@ use cresset_protocol::membership::RosterChain;
 use cresset_protocol::object::view::verify;
 use cresset_provenance::AppendResponse;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
-use cresset_provenance::withdrawal::WithdrawalBatch;
+
 use parking_lot::Mutex;
 
 use crate::catalog::ownership::ImportRecord;
@@ -29,7 +29,8 @@ use crate::log::is_append_accepted;
 use crate::order::PublishParameters;
 use crate::publish::plan::imported::{self, ImportRejection, has_all_fields_of};
 use crate::publish::{self, ExecutionOutcome, ForeignView, PlannedPublish, PublishError, Publisher, SubmittedPublish};
-use crate::tables::Table;
+use crate::serving::{Cause, Update};
+use crate::tables::{RowChange, Table};
 use crate::withdrawal::{Class, Withdrawals};
 use crate::{parallel, sightings};
 
@@ -318,9 +319,9 @@ impl ImportService {
         }
 
         // Otherwise it is to be published. Note whether we still serve an older version, which it will replace.
-        let update = self.build_store_update(partner, identity, &own, &mut foreign)?;
+        let (owner, replaced) = self.find_owner_and_replaced(partner, identity, &own, &mut foreign)?;
         let has_earlier = own.iter().any(|record| record.object.version < version && has_own_status(record));
-        Ok(ImportDecision::Publish(Box::new(foreign), PendingImport { position, update, has_earlier }))
+        Ok(ImportDecision::Publish(Box::new(foreign), PendingImport { position, owner, replaced, has_earlier }))
     }
 
     /// Handles a version that a partner sends again, perhaps with more or fewer parts, by comparing the new content
@@ -375,26 +376,20 @@ impl ImportService {
     }
 
     /// A first import records its owner. A repeated one replaces the withdrawn copies of its version.
-    fn build_store_update(
+    fn find_owner_and_replaced(
         &self,
         partner: ConsortiumId,
         identity: ImportIdentity,
         own: &[ObjectRecord],
         foreign: &mut ForeignView,
-    ) -> Result<WithdrawalBatch, ServiceError> {
+    ) -> Result<(Option<RowChange>, Vec<ObjectRecord>), ServiceError> {
         let ImportIdentity { uuid, version, root, origin, .. } = identity;
-        let mut update = WithdrawalBatch::default();
-        if own.is_empty() {
-            update.cursors.push(Table::Imports.cbor_row(uuid, &ImportRecord { partner, origin: Some(origin), root }));
-        }
+        let record = ImportRecord { partner, origin: Some(origin), root };
+        let owner = own.is_empty().then(|| Table::Imports.cbor_row(uuid, &record));
 
-        if own.iter().any(|record| record.object.version == version) {
-            let withdrawn = self.publisher.catalog().load_withdrawn_copies(&uuid, version)?;
-            foreign.withdrawn_copies = withdrawn.len();
-            let replaced = withdrawn.iter().filter(|record| record.standing == ObjectStatus::Withdrawn);
-            update.standings.extend(replaced.map(|record| (record.object, ObjectStatus::Dropped)));
-        }
-        Ok(update)
+        let replaced = self.publisher.catalog().load_withdrawn_copies(&uuid, version)?;
+        foreign.withdrawn_copies = replaced.len();
+        Ok((owner, replaced))
     }
 
     /// Checks that importing a partner's object would not take over somebody else's UUID, go back to an older
@@ -469,18 +464,15 @@ impl ImportService {
         imports: &mut [PendingImport],
     ) -> Result<(), ServiceError> {
         let is_stopped = self.publisher.log().check_may_log_release().is_err();
-        let mut update = WithdrawalBatch::default();
+        let mut update = Update::default();
         for (planned, import) in plans.iter().zip(imports) {
-            update.cursors.append(&mut import.update.cursors);
+            update.rows.extend(import.owner.take());
             if planned.suppressed.is_none() && (!is_stopped || planned.plan.releases_nothing()) {
-                update.standings.append(&mut import.update.standings);
+                import.replaced.iter().for_each(|copy| update.exclude(copy.object, Cause::Replaced));
             }
         }
 
-        if update.cursors.is_empty() && update.standings.is_empty() {
-            return Ok(());
-        }
-        Ok(self.publisher.store().update(update)?)
+        Ok(self.publisher.serving.apply(update)?)
     }
 
     /// Completes the import of a partner's object once it has been submitted to our log, and says how it ended:
@@ -551,8 +543,10 @@ struct ImportIdentity {
 struct PendingImport {
     /// The object's index in its batch.
     position: usize,
-    /// The store update to apply before publishing.
-    update: WithdrawalBatch,
+    /// The row to write before publishing a first import.
+    owner: Option<RowChange>,
+    /// The withdrawn copies of its version.
+    replaced: Vec<ObjectRecord>,
     /// Whether an earlier version is not withdrawn.
     has_earlier: bool,
 }

@@ -9,25 +9,29 @@ use cresset_policy::detectors::{Victims, stated_kind_in};
 use cresset_policy::input::{Anchoring, OriginHub};
 use cresset_policy::{DecisionContext, DecisionInput, Engine, HubPrincipal, MarkingClass, ObjectFacts, history};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, ObjectRoot};
+use cresset_protocol::ids::{HubId, ObjectRoot, ObjectUuid};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
+use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_protocol::object::publish_share::PublishShare;
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::{NewObject, ObjectRecord, ObjectRef, ObjectStatus};
+use cresset_provenance::queues::QueueNumber;
 use cresset_provenance::{ProcessedLeaf, StoreError};
 
 use super::payload::{self, ErasedValues, OpenedView};
-use super::{IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope};
+use super::periods::{Period, Standing};
+use super::{ArrivalRoute, IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope};
+use crate::catalog::OriginVerificationError;
 use crate::catalog::ownership::{self, ImportRecord};
-use crate::catalog::{OriginVerificationError, superseded};
 use crate::policy::to_hub_principal;
 use crate::publish::erasure::search_view;
 use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{ReceivedCase, ReviewQueueCase};
+use crate::serving::{Cause, Update, find_exclusion};
 use crate::suppression::SearchOutcome;
 use crate::tables::Table;
 use crate::{sightings, withdrawal};
@@ -50,8 +54,6 @@ struct DecidedView {
     object: NewObject,
     opening: Opening,
     decision: AdmissionDecision,
-    /// Whether this version is stored already, and hidden because a later one supersedes it.
-    is_hidden: bool,
 }
 
 impl IngestBatch<'_> {
@@ -93,18 +95,12 @@ impl IngestBatch<'_> {
 
         // Check the content, then its origin. An import from a partner may have to wait for that partner's member
         // list.
-        let decision = decide_content_admission(ingest, &received.leaf, &object.record, &view, erased, format_fault)?;
-        let Some(decision) = hold_if_origin_unproven(ingest, decision, &object.record, &view)? else {
+        let decision = decide_content_admission(ingest, received, &object.record, &view, erased, format_fault)?;
+        let Some(decision) = hold_if_origin_unproven(ingest, decision, &object.record, &view, &mut self.exclusions)?
+        else {
             return Ok(IngestOutcome::Postponed);
         };
-
-        // The object may arrive again after a repair. What happened to it before still applies.
-        let (decision, is_hidden) = match ingest.store.objects.object(&object.record.object)? {
-            Some(stored) => {
-                (apply_earlier_review(decision, stored.standing), superseded::is_hidden(&ingest.store, &stored)?)
-            }
-            None => (decision, false),
-        };
+        let decision = apply_earlier_review(ingest, decision, &object.record.object)?;
 
         // Each sender has limited room in the review queue. If it is full, the envelope is retried later.
         if matches!(decision, AdmissionDecision::Hold(..)) && !self.try_reserve_review_slot(&received.log)? {
@@ -117,7 +113,7 @@ impl IngestBatch<'_> {
             reception.destroyed = Some(received.digest());
         }
 
-        self.record_decision(received, DecidedView { view, object, opening, decision, is_hidden }, reception)
+        self.record_decision(received, DecidedView { view, object, opening, decision }, reception)
     }
 
     fn restore_own_view(
@@ -143,7 +139,7 @@ impl IngestBatch<'_> {
         decided: DecidedView,
         reception: &mut ProcessedLeaf,
     ) -> Result<IngestOutcome, ReceiveError> {
-        let DecidedView { view, mut object, opening, decision, is_hidden } = decided;
+        let DecidedView { view, mut object, opening, decision } = decided;
         let ingest = self.ingest;
         let first_released = history::first_released(&opening.share);
 
@@ -154,15 +150,12 @@ impl IngestBatch<'_> {
             AdmissionDecision::Refuse(reason, explanation) => {
                 return Ok(record_refusal(ingest, received, *reason, explanation, reception));
             }
-            // A hidden version that a repair fetches again stays hidden. It is still stored, because a later
-            // version may arrive as a patch against it.
-            _ if is_hidden => ObjectStatus::Withdrawn,
             AdmissionDecision::Admit => ObjectStatus::Admitted,
             AdmissionDecision::Hold(..) => ObjectStatus::Held,
         };
 
         if object.record.standing == ObjectStatus::Admitted {
-            ingest.catalog.yield_unshared_copies(&view.share().uuid)?;
+            yield_unshared_copies(ingest, &view.share().uuid, &mut self.exclusions)?;
             self.sightings.extend(sightings::extract_sightings_with_leaf(&object.record, ingest.log.now(), &view));
         }
 
@@ -181,8 +174,8 @@ impl IngestBatch<'_> {
         // Store the object, and tell its origin whether it is held or admitted.
         let object_ref = object.record.object;
         reception.object = Some(object);
-        if !is_hidden && let AdmissionDecision::Hold(reason, explanation) = decision {
-            reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Held, Some(reason)));
+        if let AdmissionDecision::Hold(reason, explanation) = decision {
+            reception.statement = Some(encode_receipt(ingest, received.leaf_ref(), ReceiptOutcome::Held, Some(reason)));
             ingest.not_accepted.increment(reason);
 
             let case = ReceivedCase { object: object_ref, reason, words: explanation, since: ingest.log.now() };
@@ -190,7 +183,7 @@ impl IngestBatch<'_> {
             return Ok(IngestOutcome::Held);
         }
 
-        reception.statement = Some(encode_receipt(ingest, received, ReceiptOutcome::Admitted, None));
+        reception.statement = Some(encode_receipt(ingest, received.leaf_ref(), ReceiptOutcome::Admitted, None));
         Ok(IngestOutcome::Admitted)
     }
 }
@@ -201,12 +194,13 @@ fn hold_if_origin_unproven(
     decision: AdmissionDecision,
     record: &ObjectRecord,
     view: &VerifiedView,
+    update: &mut Update,
 ) -> Result<Option<AdmissionDecision>, ReceiveError> {
     if !matches!(decision, AdmissionDecision::Admit) {
         return Ok(Some(decision));
     }
 
-    Ok(match verify_origin_and_drop_replaced(ingest, record, view.share())? {
+    Ok(match verify_origin_and_drop_replaced(ingest, record, view.share(), update)? {
         OriginCheckOutcome::Verified => Some(AdmissionDecision::Admit),
         OriginCheckOutcome::Waits => None,
         OriginCheckOutcome::Failed(fault) => Some(AdmissionDecision::Hold(NotAcceptedReason::Origin, fault)),
@@ -216,16 +210,20 @@ fn hold_if_origin_unproven(
 /// Checks a view against the stored objects, the ingress policy, the erased values and this hub's limits.
 fn decide_content_admission(
     ingest: &IngestService,
-    leaf: &Leaf,
+    received: &ReceivedEnvelope,
     record: &ObjectRecord,
     view: &VerifiedView,
     erased: ErasedValues,
     format_fault: Option<String>,
 ) -> Result<AdmissionDecision, StoreError> {
+    // A direct delivery comes only once, and may be slower than its leaf.
+    let period =
+        ingest.periods.find(&received.log, received.index).filter(|_| received.arrival != ArrivalRoute::Delivered);
+
     let share = view.share();
     let decision = match find_conflict_with_stored(ingest, record.origin, &record.object, share.object_root)? {
         Some((reason, explanation)) => AdmissionDecision::Hold(reason, explanation.to_owned()),
-        None => evaluate_ingress_policy(ingest, record.origin, leaf, view),
+        None => evaluate_ingress_policy(ingest, record.origin, &received.leaf, view, period.as_deref()),
     };
 
     // This overrides a hold, because a held object is stored too.
@@ -253,18 +251,78 @@ fn hold_for_unsearched_file(decision: AdmissionDecision) -> AdmissionDecision {
     }
 }
 
-/// Keeps a reviewer's decision on an object that arrives again. `status` is that of the stored copy.
-fn apply_earlier_review(decision: AdmissionDecision, status: ObjectStatus) -> AdmissionDecision {
-    match (decision, status) {
-        (_, ObjectStatus::Dropped) => {
-            AdmissionDecision::Refuse(NotAcceptedReason::Policy, "a reviewer dropped it".to_owned())
-        }
-        // A reason that has a remedy cannot be waived by a reviewer.
-        (AdmissionDecision::Hold(reason, _), ObjectStatus::Admitted) if reason.remedy().is_none() => {
-            AdmissionDecision::Admit
-        }
-        (decision, _) => decision,
+/// Keeps a reviewer's decision on an object that arrives again, after a restore or a repair.
+fn apply_earlier_review(
+    ingest: &IngestService,
+    decision: AdmissionDecision,
+    copy: &ObjectRef,
+) -> Result<AdmissionDecision, StoreError> {
+    if find_exclusion(&ingest.store, copy, Cause::Rejected)?.is_some() {
+        return Ok(AdmissionDecision::Refuse(NotAcceptedReason::Policy, "a reviewer dropped it".to_owned()));
     }
+
+    // A reason that has a remedy cannot be waived by a reviewer.
+    if !matches!(&decision, AdmissionDecision::Hold(reason, _) if reason.remedy().is_none()) {
+        return Ok(decision);
+    }
+    let was_admitted = find_exclusion(&ingest.store, copy, Cause::HoldLifted)?.is_some()
+        || ingest.store.objects.object(copy)?.is_some_and(|stored| stored.standing == ObjectStatus::Admitted);
+    Ok(if was_admitted { AdmissionDecision::Admit } else { decision })
+}
+
+/// A reviewer's decision about another hub's object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HeldObjectDecision {
+    /// Serve the object from now on.
+    Admit,
+    /// Destroy the object.
+    Drop,
+}
+
+/// Applies a reviewer's decision, and tells the object's owner. The caller holds the ingest lock.
+pub fn rule_on_held_object(
+    ingest: &IngestService,
+    number: QueueNumber,
+    case: &ReceivedCase,
+    decision: HeldObjectDecision,
+) -> Result<(), StoreError> {
+    let mut update = Update::default();
+    let (cause, outcome, reason) = match decision {
+        HeldObjectDecision::Admit => (Cause::HoldLifted, ReceiptOutcome::Admitted, None),
+        HeldObjectDecision::Drop => (Cause::Rejected, ReceiptOutcome::RefusedByPolicy, Some(case.reason)),
+    };
+    if decision == HeldObjectDecision::Admit {
+        prepare_admission(ingest, &case.object)?;
+        yield_unshared_copies(ingest, &case.object.uuid, &mut update)?;
+    }
+    update.exclude(case.object, cause);
+
+    let ObjectRef { log, index, .. } = case.object;
+    let target = LeafRef { log, index, leaf: ingest.store.logs.entry(&log, index)?.leaf.hash() };
+    update.statements.push(encode_receipt(ingest, target, outcome, reason));
+    update.decided_case = Some(number);
+    ingest.serving.apply(update)
+}
+
+/// Stores the sightings of a held copy that is about to be admitted, and the time from which readers have it.
+pub(crate) fn prepare_admission(ingest: &IngestService, copy: &ObjectRef) -> Result<(), StoreError> {
+    let copies = ingest.store.catalog.object_records(&copy.uuid)?;
+    let Some(record) = copies.iter().find(|record| record.object == *copy) else { return Ok(()) };
+    let Some(view) = ingest.catalog.open_if_readable(copy)? else { return Ok(()) };
+
+    let now = ingest.log.now();
+    sightings::add(&ingest.store, &sightings::extract_sightings_with_leaf(record, now, &view))?;
+    Table::Admissions.open(&ingest.store).set_number(copy.uuid.hyphenated(), now.0)
+}
+
+/// Drops the local copies that no hub got, because another hub's object with their UUID is about to be admitted.
+fn yield_unshared_copies(ingest: &IngestService, uuid: &ObjectUuid, update: &mut Update) -> Result<(), StoreError> {
+    let copies = ownership::load_accepted_versions(&ingest.store, uuid)?;
+    if !copies.is_empty() && ownership::are_unshared_copies(&ingest.catalog, &copies)? {
+        tracing::warn!(object = uuid.hyphenated(), "another hub's object replaces an unshared one with its UUID");
+        copies.iter().for_each(|copy| update.exclude(copy.object, Cause::Replaced));
+    }
+    Ok(())
 }
 
 /// The conflict, if any, between an object and what is stored: a forked log, another owner, or other content for its
@@ -298,7 +356,7 @@ pub fn find_refusal_reason(ingest: &IngestService, origin: HubId, leaf: &Leaf, v
     if search_view(&ingest.catalog.formats, view, &ingest.suppressions.erased_values()) == SearchOutcome::Found {
         return Some(HAS_ERASED_VALUE.to_owned());
     }
-    match evaluate_ingress_policy(ingest, origin, leaf, view) {
+    match evaluate_ingress_policy(ingest, origin, leaf, view, None) {
         AdmissionDecision::Refuse(_, explanation) => Some(explanation),
         AdmissionDecision::Admit | AdmissionDecision::Hold(..) => None,
     }
@@ -338,18 +396,17 @@ pub(super) fn record_refusal(
         NotAcceptedReason::NotVerified => ReceiptOutcome::RefusedInvalid,
         _ => ReceiptOutcome::RefusedByPolicy,
     };
-    reception.statement = Some(encode_receipt(ingest, received, outcome, Some(reason)));
+    reception.statement = Some(encode_receipt(ingest, received.leaf_ref(), outcome, Some(reason)));
     IngestOutcome::Refused
 }
 
 /// Encodes the receipt for an envelope. Receipts are logged together, in the next periodic time-slot leaf.
 fn encode_receipt(
     ingest: &IngestService,
-    received: &ReceivedEnvelope,
+    target: LeafRef,
     outcome: ReceiptOutcome,
     reason: Option<NotAcceptedReason>,
 ) -> Vec<u8> {
-    let target = LeafRef { log: received.log, index: received.index, leaf: received.leaf.hash() };
     // Only the code: the text of a national rule is not shared.
     let reason = reason.map(|reason| reason.code().to_owned());
     codec::encode(&SlotStatement::Receive { target, outcome, at: ingest.log.now(), reason })
@@ -364,31 +421,37 @@ enum AdmissionDecision {
 
 /// Asks this hub's policy for incoming data whether to admit an object, hold it for review or refuse it. `view` is
 /// the content that the hub `origin` sent, and `leaf` the entry for it in that hub's log. This gathers the facts
-/// that rules can test: who sent it, when, and by which route.
+/// that rules can test: who sent it, when, and by which route. A leaf of an earlier `period` gets the terms of that.
 fn evaluate_ingress_policy(
     ingest: &IngestService,
     origin: HubId,
     leaf: &Leaf,
     view: &VerifiedView,
+    period: Option<&Period>,
 ) -> AdmissionDecision {
     let snapshot = ingest.membership.snapshot();
     let (Some(hub), Some(this_hub)) = (snapshot.roster.hub(&origin), snapshot.roster.hub(&ingest.me)) else {
         return AdmissionDecision::Refuse(NotAcceptedReason::UnknownOrigin, "the origin is not in the roster".into());
     };
 
-    // Describe the sender, with the sharing groups that it is known to be in.
-    let principal = HubPrincipal {
-        groups: snapshot.groups_of(hub),
-        refused_by: snapshot.groups_rejecting_hub_key_storage(hub),
-        ..to_hub_principal(hub)
+    let standing = |hub: &HubEntry| match period.and_then(|period| period.hubs.get(&hub.id)) {
+        // Nothing is decided during a suspension, so the leaf is from before it.
+        Some(earlier) if earlier.status == HubStatus::Suspended => {
+            Standing { status: HubStatus::Active, ..earlier.clone() }
+        }
+        Some(earlier) => earlier.clone(),
+        None => Standing::new(&snapshot, hub),
     };
+    let Standing { status, groups, .. } = standing(hub);
+    let refused_by = snapshot.groups_rejecting_hub_key_storage(hub);
+    let principal = HubPrincipal { status, groups, refused_by, ..to_hub_principal(hub) };
 
     let schema = ingest.catalog.formats.schema(&view.share().media_type);
     // Describe the delivery. The kind of log entry tells whether it came directly or was relayed; the envelope's
     // header is not trusted for that.
     let is_direct = leaf.kind == LeafKind::Private;
     let context = DecisionContext {
-        own_groups: snapshot.groups_of(this_hub),
+        own_groups: standing(this_hub).groups,
         owner: true,
         own_hub: Some(ingest.me),
         object: ObjectFacts {
@@ -403,7 +466,8 @@ fn evaluate_ingress_policy(
         ..DecisionContext::new(ingest.log.confirmed_now(), this_hub.country).with_direct_delivery(is_direct)
     };
 
-    decide_strictest_admission(schema, &ingest.policy.current_engine(), view.units(), &principal, &context)
+    let engine = period.map_or_else(|| ingest.policy.current_engine(), |period| ingest.periods.load_engine(period));
+    decide_strictest_admission(schema, &engine, view.units(), &principal, &context)
 }
 
 /// Asks policy about all parts (units) of an object received from the hub `principal`, once for each class of
@@ -492,13 +556,14 @@ fn verify_origin_and_drop_replaced(
     ingest: &IngestService,
     record: &ObjectRecord,
     share: &PublishShare,
+    update: &mut Update,
 ) -> Result<OriginCheckOutcome, StoreError> {
     let fault = match ingest.catalog.verify_origin(&ingest.membership.snapshot().roster, &record.origin, share) {
         // The object does not claim to be an import.
         Ok(None) => return Ok(OriginCheckOutcome::Verified),
         Ok(Some(_)) => {
             // A re-import replaces withdrawn copies, but only after all earlier withdrawals are applied.
-            let is_ready = withdrawal::drop_reimported_copies(&ingest.store, record)?;
+            let is_ready = withdrawal::drop_reimported_copies(&ingest.store, record, update)?;
             return Ok(if is_ready { OriginCheckOutcome::Verified } else { OriginCheckOutcome::Waits });
         }
         Err(fault) => fault,

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use cresset_crypto::envelope::OpenError;
 use cresset_protocol::ids::{LogId, UnixSeconds};
 use cresset_protocol::log::record::Opening;
-use cresset_provenance::objects::ObjectStatus;
+
 use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 use cresset_provenance::reception::ForeignEnvelope;
@@ -21,14 +21,24 @@ use super::{
 use crate::catalog::{audiences, history, partner_rosters};
 use crate::review::not_accepted::NotAcceptedReason;
 use crate::review::{self, CASES_PER_LOG_MAX};
+use crate::serving::{Cause, Update};
 use crate::sightings;
 
 impl<'a> IngestBatch<'a> {
-    /// Acquires the ingest lock.
-    pub fn new(ingest: &'a IngestService) -> Self {
-        Self {
+    /// Acquires the ingest lock, and records the terms under which the batch is decided.
+    pub fn new(ingest: &'a IngestService) -> Result<Self, StoreError> {
+        let turn = ingest.ingest_lock.lock();
+        let received = ingest.received.load(Ordering::Relaxed);
+        if ingest.periods.is_due(received) {
+            ingest.periods.update(received)?;
+        }
+
+        Ok(Self {
             ingest,
-            _turn: ingest.ingest_lock.lock(),
+            _turn: turn,
+            exclusions: Update::default(),
+            unserved: Vec::new(),
+            delivered: Vec::new(),
             pending: Vec::new(),
             pending_bytes: 0,
             uuids: BTreeSet::new(),
@@ -36,7 +46,7 @@ impl<'a> IngestBatch<'a> {
             sightings: Vec::new(),
             history: BTreeMap::new(),
             in_review: None,
-        }
+        })
     }
 
     /// Processes one encrypted message (envelope) from another hub, given the result of decrypting it. All that
@@ -301,23 +311,24 @@ impl<'a> IngestBatch<'a> {
         }
 
         // The write consumes `pending`, so note first what has to follow it.
-        let records = pending.iter().filter_map(|reception| Some(&reception.object.as_ref()?.record));
-        let object_count = records.clone().count() as u64;
-        let held = records.filter(|record| record.standing == ObjectStatus::Held);
-        let held_versions = Vec::from_iter(held.map(|record| record.object));
+        let object_count = pending.iter().filter(|reception| reception.object.is_some()).count() as u64;
         let with_new_key = pending.iter().filter(|reception| reception.audience_key.is_some());
         let logs_with_new_key = BTreeSet::from_iter(with_new_key.map(|reception| reception.log));
 
         // Store sightings (reports that an indicator was seen) before their objects. In the other order, a crash in
         // between would lose them, because a stored object is not processed again.
         sightings::add(&self.ingest.store, &std::mem::take(&mut self.sightings))?;
-        self.ingest.store.receive(pending)?;
+        self.ingest.serving.apply(std::mem::take(&mut self.exclusions))?;
+        self.ingest.serving.receive(pending)?;
 
-        // A version replaces the earlier ones even while it waits for review, so follow up on objects derived from
-        // those.
-        for version in &held_versions {
-            self.ingest.withdrawals.queue_dependents_of_superseded(version)?;
+        // These need the new versions in the store.
+        let withdrawals = &self.ingest.withdrawals;
+        let mut update = Update::default();
+        for (version, marking) in self.delivered.drain(..) {
+            withdrawals.exclude_predecessors(&version, Cause::SuccessorDelivered, &marking, &mut update)?;
         }
+        self.ingest.serving.apply(update)?;
+        self.unserved.drain(..).try_for_each(|version| withdrawals.queue_dependents_of_superseded(&version))?;
 
         // Where a hub has just sent a key, retry its envelopes that could not be decrypted before.
         for log in &logs_with_new_key {

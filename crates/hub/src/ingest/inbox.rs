@@ -5,6 +5,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::sync::atomic::Ordering;
+
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, RelayScope};
 use cresset_protocol::ids::{HeaderDigest, LeafIndex, LogId, UnixSeconds};
 use cresset_protocol::limits::OBJECT_BYTES_MAX;
@@ -18,8 +20,8 @@ use cresset_provenance::queues::deferred::DeferredRetry;
 use cresset_provenance::queues::{InboxEntry, InboxWaitReason};
 
 use super::{
-    ArrivalRoute, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope, is_blocked,
-    is_outside_audience, receive_envelopes,
+    ArrivalRoute, IngestBatch, IngestService, PENDING_BYTES_MAX, ReceiveError, ReceivedBody, ReceivedEnvelope,
+    is_blocked, is_outside_audience, receive_envelopes,
 };
 use crate::log::relay::may_fetch_envelope;
 
@@ -37,6 +39,11 @@ pub(crate) fn retry_due_inbox_rows(
     queue: &mut EnvelopeQueue,
     open_alone: impl FnMut(ReceivedEnvelope),
 ) -> Result<bool, StoreError> {
+    // A period must end with its terms, even if nothing arrives.
+    if ingest.periods.is_due(ingest.received.load(Ordering::Relaxed)) {
+        drop(IngestBatch::new(ingest)?);
+    }
+
     let releases = ingest.ingest_lock.release_count();
     let due = load_due_rows(ingest, queue)?;
 
@@ -62,7 +69,7 @@ fn load_due_rows(
     let mut due = ingest.store.queues.due_inbox(ingest.log.confirmed_now(), ROUND + queue.len())?;
     due.retain(|(log, index, _)| !queue.holds(&LeafPosition { log: *log, index: *index }));
     let snapshot = ingest.membership.snapshot();
-    due.retain(|(log, index, _)| !is_blocked(&snapshot, ingest.me, log, *index));
+    due.retain(|(log, index, _)| !is_blocked(ingest, &snapshot, log, *index));
     Ok(due)
 }
 

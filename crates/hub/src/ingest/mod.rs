@@ -13,6 +13,7 @@ mod inbox;
 mod open;
 mod patch;
 mod payload;
+mod periods;
 mod receive;
 mod restrictions;
 #[cfg(test)]
@@ -26,9 +27,12 @@ use cresset_crypto::envelope::OpenError;
 use cresset_protocol::envelope::EnvelopeHeader;
 use cresset_protocol::ids::{HeaderDigest, HubId, KeyPeriod, LeafIndex, LogId, ObjectUuid, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
+use cresset_protocol::log::slot::LeafRef;
 use cresset_protocol::membership::roster::HubStatus;
+use cresset_protocol::object::marking::Marking;
 use cresset_provenance::chunks::BaseUnits;
 use cresset_provenance::large::{CiphertextReader, SpooledBytes};
+use cresset_provenance::objects::ObjectRef;
 use cresset_provenance::{ProcessedLeaf, Store, StoreError};
 use parking_lot::Mutex;
 use thiserror::Error;
@@ -42,11 +46,13 @@ use crate::membership::{Membership, MembershipSnapshot};
 use crate::policy::PolicyService;
 use crate::review::ReviewQueue;
 use crate::review::not_accepted::NotAcceptedCounts;
+use crate::serving::{Serving, Update};
 use crate::sightings::ReportedSighting;
 use crate::suppression::SuppressionService;
 use crate::withdrawal::Withdrawals;
 
-pub use admit::{find_conflict_with_stored, find_refusal_reason};
+pub(crate) use admit::prepare_admission;
+pub use admit::{HeldObjectDecision, find_conflict_with_stored, find_refusal_reason, rule_on_held_object};
 pub use batch::receive_envelope;
 pub(crate) use batch::receive_envelope_alone;
 pub use inbox::load_entries;
@@ -57,6 +63,7 @@ pub(crate) use inbox::{
 pub(crate) use open::{is_content_stored, is_outside_audience};
 pub(crate) use patch::OpenedPatch;
 pub use payload::{PatchFailure, WaitingPatch, find_format_fault};
+pub(crate) use periods::Periods;
 pub(crate) use receive::receive_envelopes;
 pub(crate) use restrictions::{
     WaitCause, apply_restrictions, apply_restrictions_of_large, find_waiting_envelope, is_key_missing,
@@ -82,6 +89,8 @@ pub struct IngestService {
     pub(crate) suppressions: Arc<SuppressionService>,
     /// Hides the versions that a received one supersedes.
     pub(crate) withdrawals: Arc<Withdrawals>,
+    pub(crate) serving: Arc<Serving>,
+    pub(crate) periods: Periods,
     /// How long relayed envelopes are kept, in seconds.
     pub(crate) relay_retention_s: u64,
     /// Held while received envelopes are decided on and stored.
@@ -111,6 +120,10 @@ impl ReceivedEnvelope {
     /// The header's digest, taken from the leaf. The two were compared when the entry was verified.
     pub fn digest(&self) -> HeaderDigest {
         HeaderDigest(self.leaf.binding.0)
+    }
+
+    fn leaf_ref(&self) -> LeafRef {
+        LeafRef { log: self.log, index: self.index, leaf: self.leaf.hash() }
     }
 
     /// Whether the envelope is too large to decrypt as part of a batch.
@@ -214,6 +227,12 @@ pub struct IngestBatch<'a> {
     pending_bytes: u64,
     /// The objects in `pending`. A second version is admitted only after the first is stored.
     uuids: BTreeSet<ObjectUuid>,
+    /// What is excluded before `pending` is stored.
+    exclusions: Update,
+    /// The versions in this batch that are held, refused or unreadable.
+    unserved: Vec<ObjectRef>,
+    /// Those that were delivered directly, and replace another.
+    delivered: Vec<(ObjectRef, Marking)>,
     /// Whether a key grant may have come since this batch was opened, so that envelopes without a key are worth retrying.
     may_have_new_key: bool,
     /// Sightings from the objects in `pending`.
@@ -268,16 +287,16 @@ impl ReceiveError {
 }
 
 /// Whether another hub's leaf waits for the end of a suspension by the quorum, a block or a quarantine. These states pass, and a
-/// refusal would be final. What a former member has published is left to policy, which refuses it.
-fn is_blocked(snapshot: &MembershipSnapshot, me: HubId, log: &LogId, index: LeafIndex) -> bool {
+/// refusal would be final. What a former member has published is left to policy.
+fn is_blocked(ingest: &IngestService, snapshot: &MembershipSnapshot, log: &LogId, index: LeafIndex) -> bool {
     let Some(origin) = snapshot.roster.hub_by_log(log) else { return false };
-    if origin.id == me || !origin.status.in_standing() {
+    if origin.id == ingest.me || !origin.status.in_standing() {
         return false;
     }
 
-    origin.status == HubStatus::Suspended
-        || snapshot.blocks.iter().any(|block| block.hub == origin.id && block.covers(log, index))
-        || snapshot.is_quarantined(&origin.id, log, index)
+    // What this hub had dealt with before is not new, and a restore takes it in again.
+    let is_barred = origin.status == HubStatus::Suspended || snapshot.blocked.contains(&origin.id);
+    (is_barred && ingest.periods.find(log, index).is_none()) || snapshot.is_quarantined(&origin.id, log, index)
 }
 
 /// Whether an envelope must wait for the end of a block.
@@ -286,5 +305,5 @@ fn is_deferred_by_sender_block(ingest: &IngestService, received: &ReceivedEnvelo
     // A direct delivery needs a session, so it came before the block. In a quarantine it is stored, and set aside.
     received.leaf.kind != LeafKind::KeyGrant
         && !matches!(received.arrival, ArrivalRoute::Delivered | ArrivalRoute::Notice)
-        && is_blocked(&ingest.membership.snapshot(), ingest.me, &received.log, received.index)
+        && is_blocked(ingest, &ingest.membership.snapshot(), &received.log, received.index)
 }

@@ -18,7 +18,7 @@
 //!
 //! - **Failed**, without a receipt: an envelope that does not match its header or its leaf's kind, or does not decrypt.
 //! - **Refused**, and not stored as an object: a view that does not verify, has a classification mark, is denied by the
-//!   ingress policy (as is every origin that has left or was removed), has too many different markings, has an erased value that
+//!   ingress policy (as is anything new of an origin that has left or was removed), has too many different markings, has an erased value that
 //!   cannot be removed, or was dropped by a reviewer before. So is a malformed or oversized patch or contact card.
 //! - **Held** for review, and not served: a view from a forked log, with another hub's UUID, with other content for a
 //!   stored version, with an inconsistent marking, too many units, an unusable format or an unproven origin in a partner
@@ -33,7 +33,7 @@
 //! # Invariants
 //!
 //! - Nothing is served before it is verified, admitted and durable.
-//! - Receiving an envelope again gives no second object or receipt.
+//! - Receiving an envelope again gives no second object or receipt. After a restore it is judged as it was before (`periods.rs`).
 //! - Each decision gets a receipt, with the code of its reason but never the text of a national rule.
 //! - Another hub's envelope with classified or erased content is not kept once it is decided. Until then, one that waits for a retry is.
 //!   A view that does not verify is not searched for such content, and its envelope is relayed.
@@ -80,7 +80,7 @@ pub(crate) fn receive_envelopes(
         let decrypted = DecryptedSlice::decrypt_and_verify(ingest, slice);
 
         // 2. Take the ingest lock, which the batch holds until it is dropped.
-        let mut batch = IngestBatch::new(ingest);
+        let mut batch = IngestBatch::new(ingest)?;
 
         // 3. Admit, hold or refuse each view, allowing for what other threads changed before the lock was taken.
         results.extend(decrypted.decide_admission(&mut batch));

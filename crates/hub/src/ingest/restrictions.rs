@@ -22,8 +22,8 @@ use super::payload::OpenedView;
 use super::{
     ArrivalRoute, IngestBatch, IngestOutcome, IngestService, ReceiveError, ReceivedEnvelope, inbox, receive_envelope,
 };
-use crate::catalog::superseded::DeliveredSuccessor;
 use crate::log::relay::may_fetch_envelope;
+use crate::serving::Cause;
 
 /// A larger view is content, even if it has only one unit.
 const NOTICE_BYTES_MAX: u64 = 16 << 10;
@@ -161,9 +161,9 @@ impl WaitingSuccessor {
         }
 
         let share = &self.share;
-        let object = ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index };
+
         let _intake = ingest.ingest_lock.lock();
-        ingest.withdrawals.hide_predecessors_and_queue_dependents(&object, &share.marking)?;
+        ingest.withdrawals.hide_predecessors_and_queue_dependents(&received.name_copy(share), &share.marking)?;
         tracing::warn!(object = share.uuid.hyphenated(), "an object is not served until its newer version is admitted");
         Ok(())
     }
@@ -214,7 +214,7 @@ fn has_only_container(opened: OpenedEnvelope<impl Read>, share: &PublishShare) -
 }
 
 impl IngestBatch<'_> {
-    /// Decides on a view, and hides it or its predecessors as the order of their versions requires.
+    /// Decides on a view. It replaces the earlier versions even if it is not admitted.
     pub(super) fn admit_and_supersede(
         &mut self,
         received: &ReceivedEnvelope,
@@ -224,43 +224,23 @@ impl IngestBatch<'_> {
         let share = opened.view.share().clone();
         let outcome = self.admit_hold_or_refuse(received, opened, reception);
 
-        // If hiding fails, nothing of the outcome may be stored, so that the envelope is handled again.
-        let mut decided = std::mem::replace(reception, ProcessedLeaf::nothing(received.log, received.index));
-        self.supersede_earlier_versions(received, &share, &outcome)?;
-
-        // Versions can arrive out of order. One that is superseded already needs no review.
-        if let Some(object) = &mut decided.object
-            && self.ingest.withdrawals.hide_if_superseded(&mut object.record)?
-        {
-            decided.review = None;
+        // After an error nothing of the outcome may be stored, so that the envelope is handled again.
+        let decided = std::mem::replace(reception, ProcessedLeaf::nothing(received.log, received.index));
+        match outcome {
+            Ok(IngestOutcome::Held | IngestOutcome::Refused) | Err(ReceiveError::ReviewFull) => {
+                self.hide_predecessors(received, &share)?;
+            }
+            Ok(IngestOutcome::Admitted)
+                if received.arrival == ArrivalRoute::Delivered
+                    && find_predecessor(self.ingest, &received.log, &share)?.is_some() =>
+            {
+                self.delivered.push((received.name_copy(&share), share.marking));
+            }
+            _ => {}
         }
 
         *reception = decided;
         outcome
-    }
-
-    /// Records that a version replaces the earlier ones, which it does even if it is not admitted.
-    fn supersede_earlier_versions(
-        &mut self,
-        received: &ReceivedEnvelope,
-        share: &PublishShare,
-        outcome: &Result<IngestOutcome, ReceiveError>,
-    ) -> Result<(), ReceiveError> {
-        if matches!(received.arrival, ArrivalRoute::Delivered) && outcome.is_ok() {
-            let object = self.commit_predecessors_and_build_ref(received, share)?;
-            DeliveredSuccessor { object, marking: share.marking.clone() }.store_if_newer_version(&self.ingest.store)?;
-        }
-
-        match outcome {
-            Ok(IngestOutcome::Held) => {
-                // Derived objects are examined once the batch has stored it.
-                let successor = self.commit_predecessors_and_build_ref(received, share)?;
-                self.ingest.withdrawals.record_successor_and_hide_predecessors(&successor, &share.marking)?;
-            }
-            Ok(IngestOutcome::Refused) | Err(ReceiveError::ReviewFull) => self.hide_predecessors(received, share)?,
-            _ => {}
-        }
-        Ok(())
     }
 
     /// Hides the predecessors of a view that cannot be read, if its opening says which version it is.
@@ -274,22 +254,20 @@ impl IngestBatch<'_> {
     }
 
     fn hide_predecessors(&mut self, received: &ReceivedEnvelope, share: &PublishShare) -> Result<(), StoreError> {
-        let successor = self.commit_predecessors_and_build_ref(received, share)?;
-        self.ingest.withdrawals.hide_predecessors_and_queue_dependents(&successor, &share.marking)
+        let successor = received.name_copy(share);
+        self.unserved.push(successor);
+
+        self.ingest.withdrawals.exclude_predecessors(
+            &successor,
+            Cause::SuccessorUnserved,
+            &share.marking,
+            &mut self.exclusions,
+        )
     }
+}
 
-    fn commit_predecessors_and_build_ref(
-        &mut self,
-        received: &ReceivedEnvelope,
-        share: &PublishShare,
-    ) -> Result<ObjectRef, StoreError> {
-        // A predecessor in this batch must be stored before it can be hidden.
-        let mut pending = self.pending.iter().filter_map(|reception| reception.object.as_ref());
-        if pending.any(|object| object.record.object.uuid == share.uuid) {
-            self.commit()?;
-            self.uuids.insert(share.uuid);
-        }
-
-        Ok(ObjectRef { uuid: share.uuid, version: share.version, log: received.log, index: received.index })
+impl ReceivedEnvelope {
+    const fn name_copy(&self, share: &PublishShare) -> ObjectRef {
+        ObjectRef { uuid: share.uuid, version: share.version, log: self.log, index: self.index }
     }
 }

@@ -220,7 +220,7 @@ async fn an_envelope_with_an_erased_value_is_not_kept_for_its_retry() {
     let is_stored = || ingest.store.envelopes.envelope(&digest).unwrap().is_some();
     let receive_with_full_queue = || {
         let decrypted = receive::DecryptedSlice::decrypt_and_verify(ingest, vec![copy(ingest, &received)]);
-        let mut batch = IngestBatch::new(ingest);
+        let mut batch = IngestBatch::new(ingest).unwrap();
         batch.in_review = Some(BTreeMap::from([(received.log, CASES_PER_LOG_MAX)]));
         let outcome = decrypted.decide_admission(&mut batch).remove(0);
         assert!(matches!(outcome, Err(ReceiveError::ReviewFull)), "{outcome:?}");
@@ -244,7 +244,7 @@ fn admit_and_commit(
     ingest: &IngestService,
     decrypted: receive::DecryptedSlice<'_>,
 ) -> Vec<Result<IngestOutcome, ReceiveError>> {
-    let mut batch = IngestBatch::new(ingest);
+    let mut batch = IngestBatch::new(ingest).unwrap();
     let results = decrypted.decide_admission(&mut batch);
     batch.commit().unwrap();
     results

@@ -110,5 +110,6 @@ fn rebuild_rows_of_leaf(lifecycle: &LifecycleService, leaf: &PublishLeaf) -> Res
     }
 
     let _object = publisher.object_locks().lock([leaf.object().uuid].into());
-    lifecycle.sync.withdrawals.with_withdrawals_paused(|| leaf.rebuild_rows(publisher))
+    lifecycle.sync.withdrawals.with_withdrawals_paused(|| leaf.rebuild_rows(publisher))?;
+    publisher.serving.reconsider(leaf.object().uuid)
 }

@@ -22,9 +22,7 @@ use cresset_protocol::sync::directory::LogDirectory;
 use rustls::pki_types::CertificateDer;
 
 use crate::state::data_dir::{DataDir, DataDirError};
-use crate::state::orders::{
-    HubQuarantine, OperatorDecision, OperatorHubBlock, OperatorRestrictions, QuarantineTransition,
-};
+use crate::state::orders::{HubQuarantine, OperatorDecision, OperatorRestrictions, QuarantineTransition};
 use crate::text::{escape_untrusted, format_utc_time};
 
 /// An immutable view of the membership under one roster version.
@@ -40,8 +38,8 @@ pub struct MembershipSnapshot {
     pub barred: BlockedHubs,
     /// The hubs that an officer has suspended. `barred` names only the block of one that is also blocked.
     suspended: BTreeSet<HubId>,
-    /// The blocks in force.
-    pub(crate) blocks: Vec<OperatorHubBlock>,
+    /// The hubs that this hub's operators have blocked.
+    pub(crate) blocked: BTreeSet<HubId>,
     /// The quarantines in force, at most one for each hub.
     pub quarantines: Vec<HubQuarantine>,
     /// The latest starts and ends of quarantines, oldest first.
@@ -192,7 +190,7 @@ pub(super) fn build_snapshot(
         associates: state.chain.associates(),
         barred: state.blocked_hubs(now),
         suspended: state.suspensions.counting(roster.active_hubs().count(), now).into_keys().collect(),
-        blocks: state.restrictions.blocked.clone(),
+        blocked: state.restrictions.blocked.iter().map(|block| block.hub).collect(),
         quarantines: state.restrictions.quarantines.clone().unwrap_or_default(),
         quarantine_transitions: state.restrictions.quarantine_transitions.clone().unwrap_or_default(),
 

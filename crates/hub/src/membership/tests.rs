@@ -281,7 +281,7 @@ fn what_operators_stop_stays_so_after_a_restart() {
     let scene = scene();
     let order = || OperatorDecision { uid: 1_000, at: NOW, reason: "odd traffic".into() };
     let membership = scene.open(NOW);
-    membership.update_restrictions(NOW, |brake| brake.block(scene.other, Vec::new(), order())).unwrap();
+    membership.update_restrictions(NOW, |brake| brake.block(scene.other, order())).unwrap();
     membership.update_restrictions(NOW, |brake| brake.releases = Some(order())).unwrap();
     for membership in [membership, scene.open(NOW)] {
         assert_eq!(standing(&membership, &scene.other), (HubStatus::Suspended, HubStatus::Removed));

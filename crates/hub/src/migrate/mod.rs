@@ -3,6 +3,7 @@
 //! A row marks each repair as done. It is written last, so an interrupted repair runs again, and so does one that a restored backup
 //! lacks. The layout of the database is migrated before these, when the store is opened.
 
+mod exclusions;
 pub(crate) mod refusals;
 pub(crate) mod waiting_room;
 
@@ -23,7 +24,7 @@ use crate::tables::{self, Table};
 use crate::withdrawal::Withdrawals;
 
 /// Add a new repair at the end.
-const MIGRATIONS: [Migration; 7] = [
+const MIGRATIONS: [Migration; 8] = [
     Migration { marker: Table::LogSizesAtUpgrade, repair: Repair::AtStart(record_log_sizes) },
     Migration { marker: Table::SuppressionsBackfilled, repair: Repair::AtStart(suppress_withdrawn_copies) },
     Migration { marker: Table::CascadeRewound, repair: Repair::AtStart(rewind_cascade) },
@@ -36,6 +37,10 @@ const MIGRATIONS: [Migration; 7] = [
     Migration {
         marker: Table::SubmissionsMoved,
         repair: Repair::AtStart(|migrator| waiting_room::move_submissions(&migrator.publisher)),
+    },
+    Migration {
+        marker: Table::ExclusionsDerived,
+        repair: Repair::AtStart(|migrator| exclusions::derive(&migrator.publisher, &migrator.withdrawals)),
     },
 ];
 

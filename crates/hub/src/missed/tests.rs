@@ -30,7 +30,7 @@ fn order<T>(hub: &HubServices, change: impl FnOnce(&mut OperatorRestrictions, Op
 }
 
 fn block(hub: &HubServices, other: HubId) {
-    order(hub, |restrictions, decision| restrictions.block(other, Vec::new(), decision));
+    order(hub, |restrictions, decision| restrictions.block(other, decision));
 }
 
 fn unblock(hub: &HubServices, other: HubId) {

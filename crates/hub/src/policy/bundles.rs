@@ -91,13 +91,16 @@ fn load_consortium_bundle(store: &Store, membership: &Membership) -> Result<Opti
     }
 }
 
-/// The last logged national policy bundle. A new generation inherits that of the previous one.
+/// The last national policy bundle that was adopted. A new generation inherits that of the previous one.
 fn load_national_bundle(
     store: &Store,
     log: &LogId,
     membership: &Membership,
 ) -> Result<Option<PolicyBundle>, PolicyError> {
-    let change = load_last_policy_change(store, log)?;
+    let change = match find_unlogged_adoption(store, log)? {
+        Some(adopted) => Some(adopted),
+        None => load_last_policy_change(store, log)?,
+    };
     let Some(highest) = change.as_ref().and_then(LoggedPolicyChange::top_layer_bundle_digest) else { return Ok(None) };
     match load_stored_bundle(store, highest)? {
         Some(bundle) => Ok(Some(bundle).filter(|bundle| bundle.layer == Layer::National)),
@@ -105,6 +108,24 @@ fn load_national_bundle(
         None if membership.any_roster_names_policy(highest) => Err(PolicyError::ConsortiumMissing(*highest)),
         None => Err(PolicyError::NationalMissing(*highest)),
     }
+}
+
+/// The operators' last change, if a restore has cut it from the log. It is in force whether or not a peer gives it back.
+fn find_unlogged_adoption(store: &Store, log: &LogId) -> Result<Option<LoggedPolicyChange>, StoreError> {
+    let row = Table::PolicyAdopted.open(store).get_cbor::<(LogId, LoggedPolicyChange)>("")?;
+    let Some((adopted_in, adopted)) = row else { return Ok(None) };
+
+    // The journal may be older than the log.
+    for generation in LogGenerations::load_up_to(store, log)?.logs {
+        let last = history::load_and_cache_logged_changes(store, &generation)?.pop();
+        if last.is_some_and(|last| generation != adopted_in || last.index >= adopted.index) {
+            return Ok(None);
+        }
+        if generation == adopted_in {
+            break;
+        }
+    }
+    Ok(Some(adopted))
 }
 
 pub(super) fn load_last_policy_change(store: &Store, log: &LogId) -> Result<Option<LoggedPolicyChange>, PolicyError> {
@@ -180,6 +201,15 @@ impl PolicyService {
             operators: TwoPersonRule::default(),
             reloaded: Mutex::default(),
         })
+    }
+
+    /// The engine for these bundles above today's baseline. `None` if one is lost or does not load.
+    pub(crate) fn build_earlier_engine(&self, digests: &[PolicyDigest]) -> Option<Engine> {
+        let mut bundles = vec![PolicyBundle::baseline()];
+        for digest in digests.iter().skip(1) {
+            bundles.push(load_stored_bundle(&self.store, digest).ok()??);
+        }
+        Engine::with_bundles(&bundles).ok()
     }
 
     /// In a read-only process, loads the policy that the writer has put in force. After an error nothing may be served.

@@ -13,7 +13,7 @@ use cresset_policy::check::{Severity, check};
 use cresset_policy::engine::ENGINE_VERSION;
 use cresset_policy::{Engine, EngineError, Layer, PolicyBundle, PolicySourceText, ReleaseAudit};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
-use cresset_protocol::ids::{Binding, LogId, PolicyDigest, UnixSeconds};
+use cresset_protocol::ids::{Binding, LeafIndex, LogId, PolicyDigest, UnixSeconds};
 use cresset_protocol::log::kinds::KindTag;
 use cresset_protocol::log::public::{PolicyShare, PublicShare};
 use cresset_protocol::suite::Suite;
@@ -30,6 +30,7 @@ use crate::jobs::{Job, Next, Wake};
 use crate::log::is_durable;
 use crate::log::records::LeafMaker;
 use crate::log::two_person::{OperatorApproval, SignInMethod, TwoPersonOutcome};
+use crate::tables::Table;
 
 /// How often to check for a missing policy bundle or a changed log.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
@@ -86,8 +87,26 @@ pub fn adopt_bundle(
 
     // Store the policy bundle before the log refers to it.
     bundles::store_national_bundle(&policy.store, &bundle.digest(), &bytes)?;
-    log_and_activate_policy(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
+    apply_and_journal(policy, &selection, engine.into(), approval.at)?;
     Ok(PolicyChangeOutcome::Done(bundle))
+}
+
+/// Puts the operators' choice in force, so that it survives a restore.
+fn apply_and_journal(
+    policy: &PolicyService,
+    selection: &PolicyBundleSelection,
+    engine: Arc<Engine>,
+    at: UnixSeconds,
+) -> Result<(), AdoptionError> {
+    let write_guard = policy.decision_lock.write();
+
+    // Its leaf comes at this index or later.
+    let index = Some(LeafIndex(policy.store.logs.log_size(&policy.log.id)?.0));
+    let change =
+        LoggedPolicyChange { index, at, bundles: engine.bundles().to_vec(), engine: ENGINE_VERSION.to_owned() };
+
+    log_and_activate_policy(policy, &write_guard, selection, engine, at)?;
+    Ok(Table::PolicyAdopted.open(&policy.store).commit_cbor("", &(policy.log.id, change))?)
 }
 
 /// Fails if new national policies leak. Those that were in force before still load, and can be rolled back to.
@@ -168,7 +187,7 @@ pub fn roll_back(
         return Ok(PolicyChangeOutcome::SecondWord(until));
     }
 
-    log_and_activate_policy(policy, &policy.decision_lock.write(), &selection, engine.into(), approval.at)?;
+    apply_and_journal(policy, &selection, engine.into(), approval.at)?;
     Ok(PolicyChangeOutcome::Done(previous))
 }
 

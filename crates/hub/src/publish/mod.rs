@@ -57,6 +57,7 @@ use crate::order::{PublishParameters, Terms};
 use crate::policy::PolicyService;
 use crate::review::quality::{QualityChecks, QualityFindings};
 use crate::review::{Cause, ReviewQueue};
+use crate::serving::Serving;
 use crate::suppression::{SuppressionMatch, SuppressionService};
 
 pub use self::intake::normalise::{parse_and_mark_single_object, parse_single_object_with_warnings};
@@ -159,6 +160,7 @@ pub struct Publisher {
     review: Arc<ReviewQueue>,
     /// What must not be published again.
     suppressions: Arc<SuppressionService>,
+    pub(crate) serving: Arc<Serving>,
     network: NetworkHandle,
     outbox_indexes: Mutex<BTreeMap<HubId, crate::log::outbox::OutboxIndex>>,
     /// Blocks releases until the first roster is confirmed.
@@ -219,6 +221,7 @@ impl Publisher {
             log: parts.log,
             policy: parts.policy,
             catalog: parts.catalog,
+            serving: Serving::new(parts.review.clone()).into(),
             review: parts.review,
             suppressions: parts.suppressions,
             network: parts.network,

@@ -23,6 +23,7 @@ use crate::publish::Publisher;
 use crate::publish::erasure::UnitEdit;
 use crate::publish::revise::revision;
 use crate::review::{self, ReviewQueueCase};
+use crate::serving::Cause;
 use crate::tables::Table;
 use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest, Withdrawals};
 
@@ -153,7 +154,7 @@ impl RetentionService {
         }
 
         // Hide first, because this hub's own copy is destroyed only after the destruction is logged.
-        expired.iter().try_for_each(|record| self.withdrawals.hide_version(record))?;
+        self.publisher.serving.exclude(&expired, Cause::Expired)?;
         let outcomes = self.withdrawals.destroy_unless_held(&expired, EraseCause::Retention)?;
 
         // What is under a legal hold stays, and is tried again later.

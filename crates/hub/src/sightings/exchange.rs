@@ -188,7 +188,10 @@ fn publish_and_mark_forwarded(
         ParsedObject { object, warnings: Vec::new() },
         &parameters,
     )?;
-    planned.retain(|planned| !planned.plan.releases_nothing());
+    let snapshot = service.membership.snapshot();
+    let is_owed = !audience.hubs.iter().all(|hub| snapshot.may_receive(hub));
+    planned.retain(|planned| is_owed || !planned.plan.releases_nothing());
+    planned.iter_mut().for_each(|planned| planned.store_unreleased = true);
 
     for outcome in publish::execute_plans(&service.publisher, planned, &parameters) {
         // Fail after a temporary failure, so that the sightings stay due. After a final refusal they are not tried again.
@@ -304,7 +307,9 @@ impl SightingRoutes {
 
         let snapshot = service.membership.snapshot();
         // Also send it back to the reporting hub, because a different set of recipients would need another encryption key.
-        let is_recipient = |hub: &&HubId| **hub != service.me && snapshot.may_receive(hub);
+        // A blocked or suspended hub is sent the batch when it returns, like any update that it has missed.
+        let is_member = |hub: &HubId| snapshot.roster.hub(hub).is_some_and(|hub| hub.status.in_standing());
+        let is_recipient = |hub: &&HubId| **hub != service.me && is_member(hub);
         let audience =
             SightingAudience { hubs: hubs.iter().filter(is_recipient).copied().collect(), exercise: marking.exercise };
         if marking.tlp > max_tlp || audience.hubs.is_empty() {

@@ -185,3 +185,27 @@ async fn sightings_in_quarantine_are_neither_read_nor_forwarded() {
     breach.lift_at(&alone.services);
     assert_eq!(service.load_trusted_sightings(&EVENT).unwrap().len(), 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sighting_reaches_a_blocked_hub_once_it_is_unblocked() {
+    let owner = published().await;
+    let reporter = owner.start_peer("LU", Formats::default()).await;
+    replicate(&owner.services, &reporter);
+
+    let log = &reporter.log;
+    let order = crate::state::orders::OperatorDecision { uid: 0, at: log.now(), reason: "a test".into() };
+    log.membership.update_restrictions(log.now(), |orders| orders.block(owner.services.log.me, order)).unwrap();
+    let reported = seen(0, by_account());
+    let name = cresset_provenance::sightings::SightingName { event: EVENT, uuid: reported.sighting.uuid };
+    add(&reporter.store, &[reported]).unwrap();
+    assert_eq!(told(&reporter.sightings), countries(&[]));
+
+    log.membership.update_restrictions(log.now(), |orders| orders.unblock(&owner.services.log.me)).unwrap();
+    let arrived = async {
+        while find(&owner.services.store, &name).unwrap().is_none() {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            replicate(&reporter, &owner.services);
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), arrived).await.unwrap();
+}

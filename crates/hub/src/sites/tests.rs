@@ -43,7 +43,7 @@ fn set_blocked(hub: &HubServices, other: &HubServices, is_blocked: bool) {
     let order = OperatorDecision { uid: 0, at: hub.log.now(), reason: "a test".into() };
     let changed = hub.log.membership.update_restrictions(hub.log.now(), |restrictions| {
         if is_blocked {
-            restrictions.block(other.log.me, Vec::new(), order);
+            restrictions.block(other.log.me, order);
         } else {
             restrictions.unblock(&other.log.me);
         }

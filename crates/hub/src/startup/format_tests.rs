@@ -131,7 +131,10 @@ async fn a_second_format_is_published_redacted_received_searched_and_read() {
 
     // A stricter version revokes the peer's access.
     publish(&origin, &document(3, "TLP:AMBER")).await;
-    assert_eq!(replicate(&origin.services, &peer), [IngestOutcome::Known, IngestOutcome::Admitted]);
+    // The origin deletes the earlier envelope in the background.
+    let mut outcomes = replicate(&origin.services, &peer);
+    outcomes.retain(|outcome| *outcome != IngestOutcome::Known);
+    assert_eq!(outcomes, [IngestOutcome::Admitted]);
     assert_eq!(read(&at_peer, &formats), Some(json!({})));
     assert_eq!(found(&at_peer, value(ADDRESS)), 0);
 }

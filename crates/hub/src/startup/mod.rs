@@ -135,6 +135,7 @@ impl HubServices {
             .await?;
         let (services, channels) =
             wiring::build_services(config, dependencies, credentials, &manifest, store, peers.clone())?;
+        replay::replay_facts(&services)?;
         services.build_migrator().run_at_start()?;
         let log = &services.log;
         log.state.set_sole_signer_since(log.now());
@@ -142,7 +143,7 @@ impl HubServices {
         pull::stop_if_journal_was_lost(log);
 
         // Peers are answered, and leaves signed, only after everything withdrawn or erased is hidden again.
-        let unapplied = replay::reapply_withdrawals_and_erasures(&services)?;
+        replay::reapply_erasures(&services)?;
         ingest::requeue_deferred_envelopes(&services.ingest)?;
         replay::detect_and_handle_restores(&mut tasks, &services, config)?;
         server.attach_replicator(services.sync.clone());
@@ -155,7 +156,7 @@ impl HubServices {
         // Start the background work.
         let key_check = services.spawn_essential_tasks(&mut tasks, config, channels, network.events)?;
         spawn_loops(&mut tasks, &services, config, peers);
-        spawn_one_off_jobs(&mut tasks, &services, unapplied);
+        spawn_one_off_jobs(&mut tasks, &services);
 
         // Keep a copy of the software keys for a standby process that may have to take over.
         if let Some(shared_keys) = shared_keys {
@@ -400,17 +401,14 @@ fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config: &HubConfi
     jobs.spawn("certificate", lifecycle, renewal::certificate::watch_certificate);
 }
 
-/// Starts the tasks that end when their work is done. `unapplied` names the journaled withdrawals to complete.
-fn spawn_one_off_jobs(tasks: &mut Supervisor, services: &HubServices, unapplied: Vec<String>) {
+/// Starts the tasks that end when their work is done.
+fn spawn_one_off_jobs(tasks: &mut Supervisor, services: &HubServices) {
     let HubServices { catalog, withdrawals, lifecycle, log, .. } = services;
     let mut jobs = Spawner { tasks, failures: &log.jobs };
 
     jobs.spawn("search index", catalog, Catalog::backfill_search_indexes);
     jobs.spawn_procedure("migrations", &Arc::new(services.build_migrator()), Migrator::run_in_background);
-    let finish_unapplied =
-        move |service, job| withdrawal::finish_unapplied_withdrawals(service, unapplied.clone(), job);
-    jobs.spawn("journaled withdrawals", withdrawals, finish_unapplied);
-    jobs.spawn("cut-off withdrawals", withdrawals, withdrawal::log_cut_off_withdrawals);
+    jobs.spawn("journaled withdrawals", withdrawals, withdrawal::log_lost_withdrawals);
     jobs.spawn_procedure("log recovery", lifecycle, pull::run_log_recovery);
     jobs.spawn_procedure("restored journal", log, pull::trust_once_log_is_complete);
     jobs.spawn("leaving", lifecycle, leaving::await_request_and_leave);

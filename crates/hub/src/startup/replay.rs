@@ -15,6 +15,7 @@ use cresset_token::KeyStore;
 use super::error::StartError;
 use super::wiring::HubServices;
 use crate::config::HubConfig;
+use crate::ingest::prepare_admission;
 use crate::jobs::Job;
 use crate::lifecycle::repair::GapFiller;
 use crate::lifecycle::{current_log, rebuild};
@@ -52,21 +53,26 @@ pub(super) fn replay_and_attach_journal(
     Ok(Journal::new(&config.fence_dir(), &secret, folders.into(), clock.clone())?.reconcile_and_observe_store(store)?)
 }
 
-/// Hides and erases again what the log, the journal and the erasure ledger record. Returns the names of the journaled
-/// withdrawals that still have to be completed.
-pub(super) fn reapply_withdrawals_and_erasures(services: &HubServices) -> Result<Vec<String>, StartError> {
-    let HubServices { log, publisher, withdrawals, subjects, lifecycle, .. } = services;
+/// Applies again the exclusions, withdrawals and reviews that a restore has undone.
+pub(super) fn replay_facts(services: &HubServices) -> Result<(), StoreError> {
+    let HubServices { ingest, withdrawals, .. } = services;
+    ingest
+        .serving
+        .replay_journal(|cases, update| withdrawals.reopen_cases(cases, update), |copy| prepare_admission(ingest, copy))
+}
+
+/// Erases again what the log and the erasure ledger record.
+pub(super) fn reapply_erasures(services: &HubServices) -> Result<(), StartError> {
+    let HubServices { log, publisher, subjects, lifecycle, .. } = services;
 
     publisher.suppressions().load_and_reconcile()?;
     erasures::apply_new_erasures(log)?;
     rebuild::start_catalog_rebuild(lifecycle);
 
-    let unapplied = withdrawals.hide_copies_of_unapplied_requests()?;
-    withdrawals.hide_superseded();
     if let Err(error) = subjects.reapply_pending_erasures() {
         tracing::warn!(%error, "cannot reapply an erasure yet");
     }
-    Ok(unapplied)
+    Ok(())
 }
 
 /// Stops the publishes on hold and ends the console's sessions, because either may have been ended after the backup.

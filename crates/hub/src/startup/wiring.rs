@@ -25,7 +25,7 @@ use crate::catalog::Catalog;
 use crate::config::HubConfig;
 use crate::history::HistoryService;
 use crate::imports::ImportService;
-use crate::ingest::IngestService;
+use crate::ingest::{IngestService, Periods};
 use crate::jobs::JobFailures;
 use crate::lifecycle::LifecycleService;
 use crate::lifecycle::renewal::connection_keys;
@@ -95,7 +95,7 @@ pub(super) fn build_services(
     // The services that publish, withdraw or erase through the publisher. The ledger of erasures lives in the fence
     // directory, which a restore from backup does not touch.
     let ledger = Arc::new(ErasureLedger::open(log.data_dir.fence_folder().clone(), backend.lease().is_some())?);
-    let withdrawals = Arc::new(Withdrawals::new(publisher.clone(), review.clone(), config.withdrawal.destroy_after));
+    let withdrawals = Arc::new(Withdrawals::new(publisher.clone(), config.withdrawal.destroy_after));
     let sites = Arc::new(SiteDeclarationService::new(publisher.clone()));
     let subjects = Arc::new(DataSubjectService::new(publisher.clone(), withdrawals.clone(), sites.clone(), ledger));
     let imports = Arc::new(ImportService::new(publisher.clone(), withdrawals.clone()));
@@ -103,7 +103,7 @@ pub(super) fn build_services(
 
     // Receiving from other hubs, and the upkeep of this hub's keys and log.
     let (notes, seen_notes) = mpsc::channel(SEEN_NOTES_MAX);
-    let ingest = build_ingest(config, &publisher, &withdrawals, &subjects);
+    let ingest = build_ingest(config, &publisher, &withdrawals, &subjects)?;
     let sync = build_replicator(&publisher, &ingest, notes);
     let lifecycle = build_lifecycle(&publisher, &sync, keys);
 
@@ -239,8 +239,8 @@ fn build_ingest(
     publisher: &Publisher,
     withdrawals: &Arc<Withdrawals>,
     subjects: &DataSubjectService,
-) -> Arc<IngestService> {
-    Arc::new(IngestService {
+) -> Result<Arc<IngestService>, StartError> {
+    Ok(Arc::new(IngestService {
         me: publisher.me(),
         store: publisher.store().clone(),
         membership: publisher.membership().clone(),
@@ -251,12 +251,14 @@ fn build_ingest(
         relay_retention_s: u64::from(config.storage.relay_retention_days) * SECONDS_PER_DAY,
         suppressions: publisher.suppressions().clone(),
         withdrawals: withdrawals.clone(),
+        serving: publisher.serving.clone(),
+        periods: Periods::load(publisher.log().clone(), publisher.policy().clone())?,
         ingest_lock: subjects.intake.clone(),
         received: Default::default(),
         not_accepted: Default::default(),
         patch_arrived: Notify::new(),
         with_documents: Default::default(),
-    })
+    }))
 }
 
 fn build_replicator(

@@ -40,17 +40,6 @@ pub struct OperatorHubBlock {
     /// Who blocked the hub, when and why.
     #[n(1)]
     pub order: OperatorDecision,
-    /// How much of each of its logs had been dealt with by then. A restore takes that in again, although the block lasts. Releases
-    /// up to 0.5.0 did not record it.
-    #[cbor(n(1000), default, skip_if = "Vec::is_empty")]
-    settled: Vec<(LogId, TreeSize)>,
-}
-
-impl OperatorHubBlock {
-    /// Whether a leaf in one of the hub's logs waits for the end of the block.
-    pub(crate) fn covers(&self, log: &LogId, index: LeafIndex) -> bool {
-        !is_within_sizes(&self.settled, log, index)
-    }
 }
 
 /// An order to set aside what a hub has logged since a time.
@@ -153,11 +142,11 @@ impl OperatorRestrictions {
         }
     }
 
-    /// Blocks a hub from these sizes of its logs on. A repeated order keeps the sizes of the first.
-    pub fn block(&mut self, hub: HubId, settled: Vec<(LogId, TreeSize)>, order: OperatorDecision) {
+    /// Blocks a hub, or replaces the order that blocks it.
+    pub fn block(&mut self, hub: HubId, order: OperatorDecision) {
         match self.blocked.iter_mut().find(|earlier| earlier.hub == hub) {
             Some(earlier) => earlier.order = order,
-            None => self.blocked.push(OperatorHubBlock { hub, order, settled }),
+            None => self.blocked.push(OperatorHubBlock { hub, order }),
         }
     }
 

@@ -15,13 +15,14 @@ use super::{
     DataSubjectService, ErasedObject, ErasureReport, RemainderAction, SubjectAllowRequest, SubjectDataItem,
     SubjectEraseRequest, SubjectValueMatcher,
 };
-use crate::catalog::ownership::{are_unshared_copies, is_locally_redacted_copy};
+use crate::catalog::ownership::are_unshared_copies;
 use crate::catalog::{Change, ChangeKind, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::jobs::{Job, Next};
 use crate::publish::erasure::{ErasureMethod, ValueEraser};
 use crate::publish::response::PublishedObject;
 use crate::publish::revise::revision::{self, RevisedDocument};
+use crate::serving::Cause;
 use crate::tables::Table;
 use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest};
 
@@ -217,9 +218,7 @@ impl DataSubjectService {
         copies.retain(|copy| {
             copy.origin == self.publisher.me() && copy.object.version <= last && copy.data_key.is_some()
         });
-        for copy in &copies {
-            self.withdrawals.hide_version(copy)?;
-        }
+        self.publisher.serving.exclude(&copies, Cause::Erased)?;
 
         let outcomes = self.withdrawals.destroy_unless_held(&copies, EraseCause::DataSubject)?;
         for (copy, outcome) in copies.iter().zip(outcomes) {
@@ -392,14 +391,6 @@ impl DataSubjectService {
                 let object = record.object.uuid.hyphenated();
                 let is_whole = matches!(outcome, CopyErasureOutcome::Whole(_));
                 tracing::warn!(object, is_whole, "removed an erased value from a received object");
-            }
-
-            if is_locally_redacted_copy(record) {
-                // Drop the erased copies of a version that would hide a fuller one.
-                let copies = self.publisher.store().catalog.object_records(&record.object.uuid)?;
-                for copy in copies.iter().filter(|copy| copy.object.version == record.object.version) {
-                    self.drop_if_fuller_copy_exists(copy)?;
-                }
             }
         }
         Ok(())

@@ -18,8 +18,9 @@ use crate::catalog::ownership::is_locally_redacted_copy;
 use crate::catalog::stored_view;
 use crate::error::ServiceError;
 use crate::publish::erasure::{RedactedView, contains_matching_value};
+use crate::serving::Cause;
 use crate::tables::Table;
-use crate::withdrawal::{DestructionOutcome, is_withdrawn};
+use crate::withdrawal::DestructionOutcome;
 
 /// The name of the stash that holds a redacted copy's record, share and payload.
 const REST: &str = Table::StashedCopy.prefix();
@@ -72,7 +73,7 @@ impl DataSubjectService {
         }
 
         // If no redacted version could be built, the whole copy goes.
-        let Some(rest) = rest else { return self.erase_entire_copy(record).map(Some) };
+        let Some(rest) = rest else { return self.erase_entire_copy(&record).map(Some) };
 
         // No peer can resend the redacted copy, so save it aside before the original is destroyed. If either step
         // fails, the flag stays set for the next call.
@@ -84,32 +85,14 @@ impl DataSubjectService {
     }
 
     /// Destroys a copy of which nothing can stay.
-    fn erase_entire_copy(&self, mut record: ObjectRecord) -> Result<CopyErasureOutcome, ServiceError> {
-        if record.standing != ObjectStatus::Admitted || !self.has_fuller_copy(&record)? {
-            return Ok(CopyErasureOutcome::Whole(self.destroy_copy(&record)?));
+    fn erase_entire_copy(&self, record: &ObjectRecord) -> Result<CopyErasureOutcome, ServiceError> {
+        let outcome = self.destroy_copy(record)?;
+        let is_dropped =
+            self.find_catalog_record(&record.object)?.is_some_and(|now| now.standing == ObjectStatus::Dropped);
+        if outcome == DestructionOutcome::Destroyed && record.standing == ObjectStatus::Admitted && is_dropped {
+            return Ok(CopyErasureOutcome::Replaced);
         }
-
-        // After a crash, only the ledger would find a dropped copy again.
-        self.ledger.add(record.object).map_err(ServiceError::internal)?;
-        // As `Withdrawn` it would hide the fuller copy, which loses the value by itself.
-        record.standing = ObjectStatus::Dropped;
-        self.publisher.store().objects.set_status(&record.object, record.standing)?;
-
-        Ok(match self.destroy_copy(&record)? {
-            DestructionOutcome::Destroyed => CopyErasureOutcome::Replaced,
-            held @ DestructionOutcome::Held(_) => CopyErasureOutcome::Whole(held),
-        })
-    }
-
-    /// Whether another admitted view of the same version has more than this one, or has kept a rest after an erasure.
-    fn has_fuller_copy(&self, record: &ObjectRecord) -> Result<bool, StoreError> {
-        let copies = self.publisher.store().catalog.object_records(&record.object.uuid)?;
-        Ok(copies.iter().any(|other| {
-            other.object != record.object
-                && other.object.version == record.object.version
-                && other.standing == ObjectStatus::Admitted
-                && (other.units > record.units || is_locally_redacted_copy(other))
-        }))
+        Ok(CopyErasureOutcome::Whole(outcome))
     }
 
     /// Repeats the replacement that a crash or an error has interrupted, if any. `is_unfinished` is the content of the ledger's lock.
@@ -140,10 +123,11 @@ impl DataSubjectService {
     ) -> Result<CopyErasureOutcome, ServiceError> {
         let store = self.publisher.store();
         let copy = rest.write_replacement_object(self.publisher.catalog(), record)?;
-        let destruction = match store.objects.object(&record.object)? {
-            Some(stored) => self.destroy_copy(&stored)?,
-            None => DestructionOutcome::Destroyed,
-        };
+        // An exclusion would also cover the rest, which takes the same place.
+        let destruction = self.destroy_content(record)?;
+        if destruction != DestructionOutcome::Destroyed {
+            self.publisher.serving.exclude([record], Cause::Erased)?;
+        }
 
         let is_stored =
             destruction == DestructionOutcome::Destroyed && self.withdrawals.store_unless_withdrawn(copy)?;
@@ -151,9 +135,12 @@ impl DataSubjectService {
         Ok(if is_stored { CopyErasureOutcome::Redacted } else { CopyErasureOutcome::Whole(destruction) })
     }
 
-    pub(super) fn destroy_copy(&self, record: &ObjectRecord) -> Result<DestructionOutcome, ServiceError> {
-        // This also closes the review case of a held version.
-        self.withdrawals.hide_version(record)?;
+    fn destroy_copy(&self, record: &ObjectRecord) -> Result<DestructionOutcome, ServiceError> {
+        self.publisher.serving.exclude([record], Cause::Erased)?;
+        self.destroy_content(record)
+    }
+
+    pub(super) fn destroy_content(&self, record: &ObjectRecord) -> Result<DestructionOutcome, ServiceError> {
         let outcome =
             self.withdrawals.destroy_unless_held(std::slice::from_ref(record), EraseCause::DataSubject)?.pop();
         Ok(outcome.unwrap_or(DestructionOutcome::Destroyed))
@@ -208,17 +195,6 @@ impl DataSubjectService {
         outcome
     }
 
-    /// Keeps a copy that was erased here from hiding a fuller view of its version, which may arrive at any later time.
-    pub(super) fn drop_if_fuller_copy_exists(&self, record: &ObjectRecord) -> Result<(), ServiceError> {
-        let store = self.publisher.store();
-        let ObjectRef { log, index, .. } = record.object;
-        let is_emptied = record.standing == ObjectStatus::Withdrawn && record.data_key.is_none();
-        if is_emptied && !is_withdrawn(store, &log, index)? && self.has_fuller_copy(record)? {
-            store.objects.set_status(&record.object, ObjectStatus::Dropped)?;
-        }
-        Ok(())
-    }
-
     /// Repeats the erasure of a version. Returns `false` if it must be retried, because it is missing or under a legal hold.
     ///
     /// Restoring a backup can bring back personal data that was erased from another hub's object. Such erasures are
@@ -226,10 +202,14 @@ impl DataSubjectService {
     fn repeat_erasure(&self, object: &ObjectRef) -> Result<bool, ServiceError> {
         let Some(record) = self.find_catalog_record(object)? else { return Ok(false) };
 
-        // Without its encryption key, the content is destroyed already. At most its record needs tidying up.
+        // Its content is destroyed already, but its record must not hide a fuller view, which may arrive at any time.
         if record.data_key.is_none() {
-            self.drop_if_fuller_copy_exists(&record)?;
-            return Ok(true);
+            // The stash may still have its rest.
+            let is_unfinished = self.ledger.erasing.lock();
+            if !*is_unfinished && self.find_catalog_record(object)?.is_some_and(|now| now.data_key.is_none()) {
+                self.publisher.serving.exclude([&record], Cause::Erased)?;
+            }
+            return Ok(!*is_unfinished);
         }
 
         // Remove all values that this hub remembers as erased, then look at the record again.

@@ -344,7 +344,7 @@ async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
     let (hub, peer) = two_hubs().await;
     let subjects = &peer.subjects;
     let needle = SubjectValueMatcher::new("203.0.113.7").unwrap();
-    for steps in 1..=3 {
+    for steps in 1..=2 {
         let uuid = publish(&hub.services, "intelmq", &batch(10, &format!("batch {steps}"))).await;
         replicate(&hub.services, &peer);
         let record = peer.catalog.current_version(&uuid).unwrap().live().unwrap();
@@ -355,10 +355,8 @@ async fn the_rest_of_a_received_batch_survives_a_crash_after_any_step() {
             *is_unfinished = true;
             let rest = subjects.build_redacted_copy(&record, &view, &needle).unwrap().unwrap();
             subjects.stash_redacted_copy(&record, &rest).unwrap();
-            match steps {
-                1 => {}
-                2 => peer.withdrawals.hide_version(&record).unwrap(),
-                _ => drop(subjects.destroy_copy(&record).unwrap()),
+            if steps == 2 {
+                subjects.destroy_content(&record).unwrap();
             }
         });
         block_in_place(|| subjects.reapply_pending_erasures()).unwrap();

@@ -256,6 +256,8 @@ tables! {
         Hub("private/own-log/openings/"),
         Absent("holds only copies of the log's private records"),
         Journaled;
+    /// It counts until the log has come back as far.
+    PolicyAdopted: Hub("policy/adopted"), OnlyIds, Journaled;
     PolicyHistories: Hub("policy/history/"), OnlyIds, Rebuilt("the logs");
     QuarantineAnnounced: Hub("quarantine/announced"), OnlyIds, Redone;
     /// For each transition, the earliest storage time of the versions that it brought back.
@@ -270,6 +272,7 @@ tables! {
     Timestamps: Hub("timestamps/"), OnlyIds, Lost("checkpoints keep only their earlier and later stamps");
 
     // The catalog, and what is received.
+    AdmissionPeriods: Hub("receive/period/"), OnlyIds, Journaled;
     Admissions: Hub("review-admitted/"), OnlyIds, Redone;
     AudienceExclusions: Hub("outside/"), OnlyIds, Rebuilt("the logs");
     AudienceMembers: Hub("lineage/members/"), OnlyIds, Rebuilt("the grants of keys");
@@ -335,20 +338,22 @@ tables! {
     RebuiltCopies: Hub("rebuilt/copy/"), OnlyIds, Redone;
     RebuiltInputs: Hub("rebuilt/input/"), OnlyIds, Redone;
 
+    // What is served.
+    Exclusions: Hub("serving/exclusions/"), OnlyIds, Rebuilt("the pages of facts");
+    FactPages: Hub("serving/facts/"), OnlyIds, Journaled;
+    /// A restore must roll it back.
+    FactsApplied: Hub("serving/applied"), OnlyIds, Redone;
+
     // Superseded and expired versions.
-    /// No peer can give a direct delivery back.
-    DeliveredSuccessors: Hub("superseded/delivered/"), OnlyIds, Journaled;
     /// Views whose supersession, or own withdrawal, was read in the log.
     EndedViews: Hub("superseded/ended/"), OnlyIds, Rebuilt("the logs");
     /// Named by the time in 20 digits, a slash and the UUID.
     ExpirySchedule: Hub("retention/due/"), OnlyIds, Rebuilt("the change feed");
-    HiddenCopies: Hub("withdrawal/outdated/"), OnlyIds, Rebuilt("the logs");
     PrunedEditionHolders: Hub("retention/holders/"), OnlyIds, Rebuilt("the logs");
     PrunedVersions: Hub("retention/pruned/"), OnlyIds, Journaled;
     ScopesDecided: Hub("superseded/decided/"), OnlyIds, Journaled;
     /// The scopes whose leaves are all in the log. A restore must roll these back.
     ScopesLogged: Hub("superseded/logged/"), OnlyIds, Redone;
-    UnservedSuccessors: Hub("superseded/successor/"), OnlyIds, Rebuilt("the envelopes of other hubs");
 
     // Suppression and erasure.
     /// Own objects whose served version is less restricted than a rejected newer one.
@@ -378,21 +383,27 @@ tables! {
     LoggedGrounds as "grounds for keeping withdrawn copies":
         Hub("private/withdrawal/kept/"), RowsReported("the owner of the object was told that ground"), Redone;
     /// Cases with data still to be destroyed.
-    OpenCases: Hub("withdrawal/open/"), OnlyIds, Rebuilt("the logs");
+    OpenCases: Hub("withdrawal/open/"), OnlyIds, Rebuilt("the pages of facts");
     PendingReceipts: Hub("withdrawal/pending/"), OnlyIds, Rebuilt("the logs");
     RecentWithdrawals: Hub("withdrawal/recent/"), OnlyIds, Rebuilt("the logs");
     StricterPosition: Hub("withdrawal/stricter-feed"), OnlyIds, Redone;
     UnconfirmedWithdrawals: Hub("withdrawal/unconfirmed/"), OnlyIds, Lost("which withdrawals waited for an operator");
-    WithdrawalCases: Hub("withdrawal/case/"), OnlyIds, Rebuilt("the logs");
+    WithdrawalCases: Hub("withdrawal/case/"), OnlyIds, Rebuilt("the pages of facts");
     WithdrawalPositions: Hub("withdrawal/followed/"), OnlyIds, Redone;
     WithdrawalRecords as "withdrawals":
         Hub("private/withdrawal/recall/"), RowsReported("auditors rely on the reason"), Rebuilt("the logs");
     WithdrawalRequests as "orders to withdraw":
         Hub("private/withdrawal/order/"), RowsReported("auditors rely on the reason"), Journaled;
 
+    // Written up to 0.5.0, and turned into exclusions once.
+    DeliveredSuccessors: Hub("superseded/delivered/"), OnlyIds, Journaled;
+    HiddenCopies: Hub("withdrawal/outdated/"), OnlyIds, Expendable;
+    UnservedSuccessors: Hub("superseded/successor/"), OnlyIds, Expendable;
+
     // Markers of the one-time repairs.
     /// Its time tells what earlier releases stored.
     CascadeRewound: Hub("withdrawal/cascade-rewound"), OnlyIds, Redone;
+    ExclusionsDerived: Hub("serving/derived"), OnlyIds, Redone;
     FalsePositivesBackfilled: Hub("sightings/values-backfilled"), OnlyIds, Redone;
     /// The size of each log when this hub first ran a release that sends missed versions.
     LogSizesAtUpgrade: Hub("resend/log-sizes"), OnlyIds, Redone;

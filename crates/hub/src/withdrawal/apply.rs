@@ -17,17 +17,16 @@ use cresset_protocol::ids::{
 use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::log::slot::{LeafRef, SlotStatement};
 use cresset_protocol::object::publish_share::PublishShare;
-use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
-use cresset_provenance::queues::Queue;
-use cresset_provenance::withdrawal::WithdrawalBatch;
+use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 use cresset_provenance::{Store, StoreError};
 use minicbor::{Decode, Encode};
 
 use super::follow::LoggedWithdrawal;
 use super::{Class, WithdrawalCase, Withdrawals, is_stronger_class};
-use crate::catalog::superseded;
-use crate::tables::{Table, leaf_name};
-use crate::{review, suppression};
+use crate::log::records::find_entry;
+use crate::serving::{Cause, Update, strength};
+use crate::suppression;
+use crate::tables::Table;
 
 const WINDOW_S: u64 = SECONDS_PER_DAY;
 /// The limit is one per cent of the origin's log, within these bounds.
@@ -49,7 +48,7 @@ impl Withdrawals {
     ) -> Result<(), StoreError> {
         let _cases = self.cases.lock();
         let now = self.log.now();
-        let mut update = WithdrawalBatch::default();
+        let mut update = Update::default();
 
         // Load the day's count. Objects that we imported count against their partner consortium instead of us. Our
         // own copies come one object at a time, so the first tells which applies.
@@ -76,12 +75,11 @@ impl Withdrawals {
         for case in cases.values_mut() {
             case.is_mass |= is_quarantined && case.is_unconfirmed_destruction();
             case.is_mass |= recent.requires_confirmation(case, log_size);
-            case.save_as_open(&mut update);
-            self.queue_cascade_for_case(case, &mut update);
+            self.open_case_and_cascade(case, &mut update);
         }
 
-        recent.add_to_batch(&counter_name, &mut update);
-        self.store.update(update)?;
+        update.rows.push(Table::RecentWithdrawals.cbor_row(&counter_name, &recent));
+        self.serving.apply(update)?;
 
         self.wake_background_tasks();
         tracing::info!(hub = %origin, leaves = cases.len(), "a withdrawal is applied");
@@ -97,11 +95,11 @@ impl Withdrawals {
         withdrawn: Vec<(LoggedWithdrawal, Option<ObjectRecord>)>,
         now: UnixSeconds,
         recent: &mut RecentWithdrawals,
-        update: &mut WithdrawalBatch,
+        update: &mut Update,
     ) -> Result<CasesByLeaf, StoreError> {
         // The suppression list keeps withdrawn content from being published again.
         let copies = withdrawn.iter().filter_map(|(withdrawal, copy)| Some((copy.as_ref()?, withdrawal.class)));
-        update.cursors.extend(suppression::build_pending_rows(copies));
+        update.rows.extend(suppression::build_pending_rows(copies));
 
         let mut cases = CasesByLeaf::new();
         for (withdrawal, copy) in withdrawn {
@@ -111,13 +109,16 @@ impl Withdrawals {
                 None => WithdrawalCase::get(&self.store, &withdrawal.log, withdrawal.index)?,
             };
 
-            // Starting a case also adds the hiding of its copy to `update`.
             let case = match existing {
                 Some(existing) => escalate_case(existing, &withdrawal),
-                None => Some(self.hide_copy_and_build_case(origin, &withdrawal, copy, now, update)?),
+                None => {
+                    self.acknowledge_and_dequeue(&withdrawal.log, withdrawal.index, copy.as_ref(), update)?;
+                    Some(build_case(origin, &withdrawal, copy.as_ref(), now))
+                }
             };
             let Some(case) = case else { continue };
 
+            self.exclude_withdrawn_copy(&case, update)?;
             recent.count_case(&case, now);
             cases.insert((withdrawal.log, withdrawal.index), case);
         }
@@ -132,45 +133,71 @@ impl Withdrawals {
         self.revision.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Handles the first withdrawal of something that the hub `origin` has published. Adds the hiding of our
-    /// `copy`, if we have one, to `update`. Returns the new case, the record that tracks the copy until it is
-    /// destroyed.
-    fn hide_copy_and_build_case(
+    /// States that a received copy is no longer served, and drops the work on a leaf that has not been opened yet.
+    pub(super) fn acknowledge_and_dequeue(
         &self,
-        origin: HubId,
-        withdrawal: &LoggedWithdrawal,
-        copy: Option<ObjectRecord>,
-        now: UnixSeconds,
-        update: &mut WithdrawalBatch,
-    ) -> Result<WithdrawalCase, StoreError> {
-        let LoggedWithdrawal { log, index, class, at, needs_person } = *withdrawal;
-        if let Some(record) = &copy {
-            self.hide_in_batch(record, update)?;
-            if record.origin != self.log.me {
-                let statement = SlotStatement::Ack { target: self.load_leaf_of_copy(record)?, at: self.log.now() };
-                update.statements.push(codec::encode(&statement));
+        log: &LogId,
+        index: LeafIndex,
+        copy: Option<&ObjectRecord>,
+        update: &mut Update,
+    ) -> Result<(), StoreError> {
+        if copy.is_some_and(|copy| copy.origin != self.log.me)
+            && let Some(entry) = find_entry(&self.store, log, index)?
+        {
+            let target = LeafRef { log: *log, index, leaf: entry.leaf.hash() };
+            update.statements.push(codec::encode(&SlotStatement::Ack { target, at: self.log.now() }));
+        }
+        self.store.queues.remove_inbox(log, index)
+    }
+
+    /// An own version ends with all before it, also with the copies that a restored hub gets back later.
+    pub(crate) fn exclude_withdrawn_copy(&self, case: &WithdrawalCase, update: &mut Update) -> Result<(), StoreError> {
+        let Some(copy) = case.object else { return Ok(()) };
+        let cause = Cause::Withdrawn(strength(case.class.0));
+
+        // An imported version may return, and a stricter version withdraws from some hubs only.
+        let is_doubtful = case.class.0 == Class::SourceProtection && case.awaits_confirmation();
+        if case.origin == self.log.me && !is_doubtful && !Table::Imports.open(&self.store).contains(copy.uuid)? {
+            self.serving.exclude_own(copy.uuid, copy.version, cause, update);
+        }
+        update.exclude(copy, cause);
+        Ok(())
+    }
+
+    pub(super) fn open_case_and_cascade(&self, case: &WithdrawalCase, update: &mut Update) {
+        update.open_case(case);
+        self.queue_cascade_for_case(case, update);
+    }
+
+    /// Adds to `update` the cases that a restore has undone. It needs no peer.
+    pub(crate) fn reopen_cases(&self, cases: Vec<WithdrawalCase>, update: &mut Update) -> Result<(), StoreError> {
+        let known_logs = BTreeSet::from_iter(self.store.logs.logs()?.into_iter().map(|log| log.id));
+        let cases = cases.into_iter().filter(|case| known_logs.contains(&case.log));
+        let latest = CasesByLeaf::from_iter(cases.map(|case| ((case.log, case.index), case)));
+
+        let mut copies = Vec::new();
+        for mut case in latest.into_values() {
+            // What came after the backup returns only with its log, which has the withdrawal too.
+            let copy = case.load_copy(&self.store)?;
+            let is_rebuilt = case.origin == self.log.me && case.object.is_some();
+            if copy.is_none() && (is_rebuilt || find_entry(&self.store, &case.log, case.index)?.is_none()) {
+                continue;
             }
+
+            if WithdrawalCase::get(&self.store, &case.log, case.index)?.is_none() {
+                self.acknowledge_and_dequeue(&case.log, case.index, copy.as_ref(), update)?;
+            }
+            case.object = copy.as_ref().map(|copy| copy.object);
+            case.destroyed.take_if(|_| copy.as_ref().is_some_and(|copy| copy.data_key.is_some()));
+
+            self.exclude_withdrawn_copy(&case, update)?;
+            self.open_case_and_cascade(&case, update);
+            copies.extend(copy.map(|copy| (copy, case.class.0)));
         }
 
-        // If it is still waiting to be downloaded or decrypted, drop that work.
-        self.store.queues.remove_inbox(&log, index)?;
-
-        // A copy without its data key cannot be decrypted, so nothing is left to destroy.
-        let is_destroyed = copy.as_ref().is_some_and(|record| record.data_key.is_none());
-
-        Ok(WithdrawalCase {
-            origin,
-            log,
-            index,
-            object: copy.map(|record| record.object),
-            class: WithdrawCode(class),
-            since: at,
-
-            // As in a mass withdrawal, this makes destruction wait for a person's confirmation.
-            is_mass: needs_person,
-            is_confirmed: false,
-            destroyed: if is_destroyed { Some(now) } else { None },
-        })
+        update.rows.extend(suppression::build_pending_rows(copies.iter().map(|(copy, class)| (copy, *class))));
+        self.wake_background_tasks();
+        Ok(())
     }
 
     /// Adds the stored open cases of the same origin and partner to a batch.
@@ -200,45 +227,6 @@ impl Withdrawals {
 
         let Some(copy) = copy else { return Ok(None) };
         Ok(self.publisher.catalog().load_import_record(&copy.uuid)?.map(|import| import.partner))
-    }
-
-    /// Stops serving one stored version, and keeps it.
-    pub fn hide_version(&self, record: &ObjectRecord) -> Result<(), StoreError> {
-        let mut update = WithdrawalBatch::default();
-        self.hide_in_batch(record, &mut update)?;
-        if update.standings.is_empty() && update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
-    }
-
-    /// Adds to `update` the changes that stop one copy from being served, or from being accepted in review.
-    pub(super) fn hide_in_batch(&self, record: &ObjectRecord, update: &mut WithdrawalBatch) -> Result<(), StoreError> {
-        match record.standing {
-            ObjectStatus::Own | ObjectStatus::Admitted => {
-                update.standings.push((record.object, ObjectStatus::Withdrawn));
-            }
-            // Drop it instead of marking it withdrawn: it was never served, and its UUID may belong to another hub.
-            ObjectStatus::Held => {
-                self.remove_review_cases(&record.object)?;
-                update.standings.push((record.object, ObjectStatus::Dropped));
-            }
-            // The copy was hidden only because it is superseded. Without that mark, it counts as withdrawn.
-            ObjectStatus::Withdrawn if superseded::is_hidden(&self.store, record)? => {
-                update.cursors.push(Table::HiddenCopies.removal(leaf_name(&record.object.log, record.object.index)));
-            }
-            ObjectStatus::Withdrawn | ObjectStatus::Dropped => {}
-        }
-        Ok(())
-    }
-
-    /// Takes a received copy out of the review queue.
-    fn remove_review_cases(&self, copy: &ObjectRef) -> Result<(), StoreError> {
-        let mut numbers = Vec::new();
-        for (number, case) in review::load_cases(&self.review)? {
-            if matches!(case, review::ReviewQueueCase::Received(held) if held.object == *copy) {
-                numbers.push(number);
-            }
-        }
-        self.store.queues.remove(Queue::Review, &numbers)?;
-        Ok(())
     }
 
     pub(super) fn load_leaf_of_copy(&self, record: &ObjectRecord) -> Result<LeafRef, StoreError> {
@@ -375,11 +363,32 @@ impl Withdrawals {
     /// Makes those cases wait for a person even when the hub is trusted again.
     pub(crate) fn require_confirmation_of_pending_destructions(&self, hub: &HubId) -> Result<(), StoreError> {
         let _cases = self.cases.lock();
-        let mut update = WithdrawalBatch::default();
+        let mut update = Update::default();
         for case in self.list_pending_destructions(hub)? {
-            WithdrawalCase { is_mass: true, ..case }.save_as_open(&mut update);
+            update.open_case(&WithdrawalCase { is_mass: true, ..case });
         }
-        if update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
+        self.serving.apply(update)
+    }
+}
+
+/// The case for the first withdrawal of a leaf.
+fn build_case(
+    origin: HubId,
+    withdrawal: &LoggedWithdrawal,
+    copy: Option<&ObjectRecord>,
+    now: UnixSeconds,
+) -> WithdrawalCase {
+    let LoggedWithdrawal { log, index, class, at, needs_person } = *withdrawal;
+    WithdrawalCase {
+        origin,
+        log,
+        index,
+        object: copy.map(|copy| copy.object),
+        class: WithdrawCode(class),
+        since: at,
+        is_mass: needs_person,
+        is_confirmed: false,
+        destroyed: copy.is_some_and(|copy| copy.data_key.is_none()).then_some(now),
     }
 }
 
@@ -464,10 +473,6 @@ impl RecentWithdrawals {
             }
             None => self.envelopes.len() as u64 > daily_limit(log_size),
         }
-    }
-
-    fn add_to_batch(&self, origin: &str, update: &mut WithdrawalBatch) {
-        update.cursors.push(Table::RecentWithdrawals.cbor_row(origin, self));
     }
 }
 

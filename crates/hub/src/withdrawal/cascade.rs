@@ -13,7 +13,6 @@ use cresset_interop::annotation::is_annotation;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, SECONDS_PER_DAY, UnixSeconds};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
-use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, class_name, is_stronger_class, is_withdrawn};
 use crate::catalog::lineage::{self, LineageSource};
@@ -23,6 +22,7 @@ use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::publish::derived::dependents::{self, Dependent, Parent};
 use crate::publish::derived::{ALL_VERSIONS, RaisedParts, find_missing_restriction, load_container_class};
+use crate::serving::{Cause, Update};
 use crate::tables::{Table, leaf_name};
 
 /// How many of those are examined in a round for each log, and for how long. After that, only their owner takes them back.
@@ -49,16 +49,16 @@ pub async fn run_cascade_loop(service: Arc<Withdrawals>, job: Job<'_>) {
     .await;
 }
 
-pub(super) fn queue_withdrawn_input(source: &LineageSource, class: Class, update: &mut WithdrawalBatch) {
+pub(super) fn queue_withdrawn_input(source: &LineageSource, class: Class, update: &mut Update) {
     let name = format!("{}/{}/{}", source.uuid, source.version, class_name(class));
     update
-        .cursors
+        .rows
         .extend([lineage::build_withdrawal_row(source, class), Table::CascadeQueue.cbor_row(name, &source.uuid)]);
 }
 
 /// Queues the dependents of an object that has a later version which the change feed does not report.
-pub(super) fn queue_dependents_check(uuid: &ObjectUuid, update: &mut WithdrawalBatch) {
-    update.cursors.push(Table::CascadeQueue.cbor_row(format!("{uuid}/superseded"), uuid));
+pub(super) fn queue_dependents_check(uuid: &ObjectUuid, update: &mut Update) {
+    update.rows.push(Table::CascadeQueue.cbor_row(format!("{uuid}/superseded"), uuid));
 }
 
 /// The parents that this hub has not opened. Those of the object's own hub do not count, since that hub takes back both together.
@@ -77,7 +77,7 @@ impl Withdrawals {
 
     /// Queues a case's copy. An unconfirmed mass withdrawal by another hub or a partner cascades as `Class::Error`, so that a
     /// stolen key cannot have copies destroyed in this hub's name.
-    pub(super) fn queue_cascade_for_case(&self, case: &WithdrawalCase, update: &mut WithdrawalBatch) {
+    pub(super) fn queue_cascade_for_case(&self, case: &WithdrawalCase, update: &mut Update) {
         let Some(object) = case.object else { return };
         let is_own =
             || case.origin == self.log.me && matches!(self.find_import_partner(case.origin, case.object), Ok(None));
@@ -444,7 +444,7 @@ impl Withdrawals {
             return Ok(());
         }
 
-        self.hide_copy_without_withdrawal(record)?;
+        self.serving.exclude([record], Cause::InputEnded)?;
         tracing::info!(object = %record.object.uuid.hyphenated(), "another hub's derived object is no longer served");
         Ok(())
     }

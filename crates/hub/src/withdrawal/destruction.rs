@@ -18,6 +18,7 @@ use cresset_protocol::suite::Suite;
 use cresset_protocol::{codec, domain};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use cresset_provenance::own_log::PublishKey;
+
 use cresset_provenance::withdrawal::WithdrawalBatch;
 use cresset_provenance::{NewLeaf, StoreError};
 use minicbor::{Decode, Encode};
@@ -25,9 +26,11 @@ use minicbor::{Decode, Encode};
 use super::order::LEAVES_PER_APPEND;
 use super::{Class, WithdrawalCase, Withdrawals};
 use crate::catalog::ownership::load_own_versions;
-use crate::catalog::superseded;
+
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
+use crate::log::records::find_entry;
+use crate::serving::{self, Update};
 use crate::tables::{Table, leaf_name};
 
 /// How often deadlines are checked.
@@ -146,7 +149,7 @@ impl Withdrawals {
         self.due.notify_one();
     }
 
-    /// Destroys local or received versions, except those under a legal hold. Call it again for those once the hold ends.
+    /// Destroys versions, except those under a legal hold: exclude them first, and call it again once the hold ends.
     pub fn destroy_unless_held(
         &self,
         records: &[ObjectRecord],
@@ -159,7 +162,7 @@ impl Withdrawals {
         Ok(outcomes)
     }
 
-    /// Destroys one batch of copies and logs that. A copy under a legal hold is only hidden, and the hold is logged.
+    /// Destroys one batch of copies and logs that. Of a copy under a legal hold, it logs the hold.
     fn destroy_or_hold_batch(
         &self,
         records: &[ObjectRecord],
@@ -186,14 +189,14 @@ impl Withdrawals {
         envelopes.extend(own_envelopes);
 
         self.store.envelopes.erase_envelopes(&envelopes)?;
-        if !update.cursors.is_empty() {
+        if !update.is_empty() {
             self.store.update(update)?;
         }
         Ok(outcomes)
     }
 
     /// Adds the destruction of one stored copy to `erasure`, a batch that the caller commits. If a legal hold
-    /// forbids destroying it, it is hidden instead and the ground is recorded. With `UnheldCopies::Keep`, only such
+    /// forbids destroying it, the ground is recorded. With `UnheldCopies::Keep`, only such
     /// holds are handled, and any other copy is left alone, with the result `None`.
     fn queue_copy_destruction_unless_held(
         &self,
@@ -207,11 +210,10 @@ impl Withdrawals {
         };
 
         if let Some(hold) = self.find_legal_hold(&copy.object.uuid)? {
-            // Hide the copy, and state the ground for keeping it, unless that was done before.
+            // State the ground for keeping it, unless that was done before.
             if !self.is_legal_ground_recorded(&record, &hold.ground)? {
                 let kept_on = Some(hold.ground.clone());
                 self.queue_erase_statement(&record, erasure.cause, erasure.now, kept_on, &mut erasure.update)?;
-                self.hide_in_batch(&record, &mut erasure.update)?;
             }
             return Ok(Some(DestructionOutcome::Held(hold.ground)));
         }
@@ -335,15 +337,13 @@ impl Withdrawals {
             }
         };
 
-        let mut update = WithdrawalBatch::default();
+        let mut update = Update::default();
         for case in &mut cases {
             case.is_confirmed = true;
-            case.save_as_open(&mut update);
-            self.queue_cascade_for_case(case, &mut update);
+            self.open_case_and_cascade(case, &mut update);
         }
 
-        self.store.update(update)?;
-        self.cascading.notify_one();
+        self.apply_and_cascade(update)?;
         Ok(cases)
     }
 
@@ -405,23 +405,23 @@ impl Withdrawals {
 
     /// The envelope of a withdrawn leaf. A local copy is stored at its RELEASE leaf, which has none.
     pub(super) fn find_envelope_digest(&self, case: &WithdrawalCase) -> Result<Option<HeaderDigest>, StoreError> {
-        let entry = self.store.logs.entry(&case.log, case.index)?;
-        Ok(entry.header.is_some().then_some(HeaderDigest(entry.leaf.binding.0)))
+        let entry = find_entry(&self.store, &case.log, case.index)?.filter(|entry| entry.header.is_some());
+        Ok(entry.map(|entry| HeaderDigest(entry.leaf.binding.0)))
     }
 
     /// Closes withdrawal cases, and records the time of destruction where one is given.
     fn close_cases(&self, cases: Vec<FinishedCase>) -> Result<(), StoreError> {
         let _cases = self.cases.lock();
-        let mut update = WithdrawalBatch::default();
+        let mut update = Update::default();
         for FinishedCase { case, destroyed } in cases {
             let Some(current) = WithdrawalCase::get(&self.store, &case.log, case.index)? else { continue };
             // A second withdrawal or a confirmation may have come meanwhile.
             if destroyed.is_some() || current == case {
-                WithdrawalCase { destroyed: current.destroyed.or(destroyed), ..current }.save_as_closed(&mut update);
+                update.close_case(&WithdrawalCase { destroyed: current.destroyed.or(destroyed), ..current });
             }
         }
 
-        if update.cursors.is_empty() { Ok(()) } else { self.store.update(update) }
+        self.serving.apply(update)
     }
 
     pub fn find_legal_hold(&self, uuid: &ObjectUuid) -> Result<Option<LegalHold>, StoreError> {
@@ -540,7 +540,7 @@ impl Withdrawals {
             }
 
             let is_kept = matches!(record.standing, ObjectStatus::Own | ObjectStatus::Admitted)
-                || superseded::is_hidden(&self.store, &record)?;
+                || serving::is_hidden(&self.store, &record)?;
             // Each version must have the tag itself, or a stolen key could destroy any object by adding tagged versions to it.
             if is_kept && catalog.is_feed_edition(&record)? {
                 copies.push(record);

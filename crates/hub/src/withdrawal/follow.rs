@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use cresset_protocol::ids::{Binding, HeaderDigest, HubId, LeafIndex, LogId, NodeHash, UnixSeconds};
+use cresset_protocol::ids::{Binding, HeaderDigest, LeafIndex, LogId, NodeHash, UnixSeconds};
 use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::private::{ReleaseShare, WithdrawCode, WithdrawShare, withdrawal_binding};
@@ -19,7 +19,7 @@ use cresset_protocol::log::slot::LeafRef;
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::objects::ObjectRecord;
-use cresset_provenance::withdrawal::WithdrawalBatch;
+
 use cresset_provenance::{Store, StoreError};
 
 use super::{Class, Withdrawals};
@@ -113,11 +113,11 @@ impl Withdrawals {
         // Another hub's withdrawals hide our copies. Our own are replayed, in case a crash or restore has undone
         // them.
         if origin.id != self.log.me {
-            self.apply_received_withdrawals(origin.id, log, size, found, intake)?;
+            self.apply_received_withdrawals(origin, log, size, found, intake)?;
             for entry in entries.iter().filter(|entry| entry.leaf.kind == LeafKind::Erase) {
                 self.cancel_fetch_of_erased_envelope(log, &entry.leaf, intake)?;
             }
-        } else if !self.try_apply_own_withdrawals(log, found, intake)? {
+        } else if !self.try_apply_own_withdrawals(origin, log, found, intake)? {
             // A local withdrawal is in progress. Keep the position, and scan this batch again later.
             return Ok(false);
         }
@@ -131,6 +131,7 @@ impl Withdrawals {
     /// Applies the withdrawals found in this hub's own log. Returns `false` if they must be scanned again later.
     fn try_apply_own_withdrawals(
         &self,
+        me: &HubEntry,
         log: &LogId,
         found: Vec<FoundLeaf<'_>>,
         intake: &CountedLock,
@@ -140,7 +141,7 @@ impl Withdrawals {
         }
         let withdrawals = {
             let _intake = intake.lock();
-            self.apply_supersessions_and_return_withdrawals(self.log.me, log, found)?
+            self.apply_supersessions_and_return_withdrawals(me, log, found)?
         };
 
         // A local withdrawal in progress would look like one that a crash interrupted.
@@ -184,7 +185,7 @@ impl Withdrawals {
     /// Applies the withdrawals and supersessions in another hub's log to the copies here.
     fn apply_received_withdrawals(
         &self,
-        origin: HubId,
+        origin: &HubEntry,
         log: &LogId,
         log_size: u64,
         found: Vec<FoundLeaf<'_>>,
@@ -199,13 +200,13 @@ impl Withdrawals {
         for FoundLeaf { withdrawal, .. } in self.apply_supersessions_and_return_withdrawals(origin, log, found)? {
             copies.push((withdrawal, self.find_copy_at_leaf(&withdrawal.log, withdrawal.index)?));
         }
-        self.hide_copies_and_open_cases(origin, log_size, self.extend_to_other_copies(copies)?)
+        self.hide_copies_and_open_cases(origin.id, log_size, self.extend_to_other_copies(copies)?)
     }
 
     /// Applies the leaves that only supersede their target, and returns the others.
     fn apply_supersessions_and_return_withdrawals<'l>(
         &self,
-        origin: HubId,
+        origin: &HubEntry,
         log: &LogId,
         found: Vec<FoundLeaf<'l>>,
     ) -> Result<Vec<FoundLeaf<'l>>, StoreError> {
@@ -214,13 +215,13 @@ impl Withdrawals {
         for found in found {
             let target = self.load_withdrawn_leaf(&found.withdrawal)?;
             if self.is_supersession(log, found.leaf, &target)? {
-                superseded.push(target);
+                superseded.push((found.index, target));
             } else {
                 withdrawn.push(found);
             }
         }
 
-        self.apply_supersessions(origin, &superseded)?;
+        self.apply_supersessions(origin, *log, &superseded)?;
         Ok(withdrawn)
     }
 
@@ -346,23 +347,20 @@ impl Withdrawals {
 
     /// Stores, for each view and each class, the binding that its withdrawal would carry.
     fn index_bindings_and_rewind_scan(&self, views: Vec<(LogId, LeafIndex)>) -> Result<(), StoreError> {
-        let mut update = WithdrawalBatch::default();
+        let mut rows = Vec::new();
         for (log, index) in views {
             let Some(opening) = self.store.logs.opening(&log, index)? else { continue };
             for class in Class::ALL {
                 let binding = withdrawal_binding(&opening.r, class);
-                update.cursors.push(Table::DirectBindings.cbor_row(binding, &(log, index, WithdrawCode(class))));
+                rows.push(Table::DirectBindings.cbor_row(binding, &(log, index, WithdrawCode(class))));
             }
-            update.cursors.push(Table::DirectViewsExpected.removal(leaf_name(&log, index)));
+            rows.push(Table::DirectViewsExpected.removal(leaf_name(&log, index)));
 
             // Rescan the log, because the withdrawal may have arrived before the delivery.
             self.rewind_scan_to(&log, index)?;
         }
 
-        if !update.cursors.is_empty() {
-            self.store.update(update)?;
-        }
-        Ok(())
+        if rows.is_empty() { Ok(()) } else { tables::commit(&self.store, rows) }
     }
 }
 

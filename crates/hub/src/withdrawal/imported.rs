@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 use cresset_federation::{BlindWithdrawal, PublicationDigest};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
-use cresset_provenance::withdrawal::WithdrawalBatch;
+
 use cresset_provenance::{Store, StoreError};
 
 use super::follow::load_scan_position;
@@ -22,6 +22,7 @@ use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals};
 use crate::catalog::ownership::{load_accepted_versions, load_own_versions};
 use crate::error::ServiceError;
 use crate::log::records::find_entry;
+use crate::serving::{Cause, Update};
 
 /// The requester recorded for withdrawals caused by a partner's transfer files.
 const BY_TRANSFER: &str = "a transfer";
@@ -123,7 +124,11 @@ impl Withdrawals {
 
 /// Drops the withdrawn copies that another hub's re-imported view replaces. Returns `false` without changes if an earlier
 /// withdrawal in the log may still be unapplied. The caller must hold the ingest lock.
-pub(crate) fn drop_reimported_copies(store: &Store, arrival: &ObjectRecord) -> Result<bool, StoreError> {
+pub(crate) fn drop_reimported_copies(
+    store: &Store,
+    arrival: &ObjectRecord,
+    update: &mut Update,
+) -> Result<bool, StoreError> {
     let origin = arrival.origin;
     let new = arrival.object;
     let mut others = load_accepted_versions(store, &new.uuid)?;
@@ -140,19 +145,16 @@ pub(crate) fn drop_reimported_copies(store: &Store, arrival: &ObjectRecord) -> R
     }
 
     // Drop those of the `others` that precede `new`, and whose withdrawal allows the version to return.
-    let mut update = WithdrawalBatch::default();
+
     for old in others.iter().filter(|record| record.standing == ObjectStatus::Withdrawn).map(|record| record.object) {
         // No withdrawal record means that this hub destroyed the copy on its own initiative, not at the owner's request.
         let Some(case) = WithdrawalCase::get(store, &old.log, old.index)? else { continue };
 
         let is_earlier = old.log != new.log || old.index < new.index;
         if is_earlier && allows_reimport(case.class.0) {
-            update.standings.push((old, ObjectStatus::Dropped));
+            update.exclude(old, Cause::Replaced);
         }
     }
 
-    if !update.standings.is_empty() {
-        store.update(update)?;
-    }
     Ok(true)
 }

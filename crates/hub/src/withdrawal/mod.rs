@@ -1,18 +1,18 @@
 //! Local and received withdrawals, destruction of copies, and legal holds (`protocol-spec/13-withdrawal.md`).
 //!
-//! The logs are the source of truth: a hub that was offline or restored from a backup rebuilds this state from them. Local
-//! withdrawals are also in the journal, which works without a peer.
+//! A hub that was offline learns of withdrawals from the logs. What it has applied is in the journal too, so a restore needs no peer.
 //!
 //! Start reading at `order.rs` for the owner's side, and at `follow.rs` for that of the hubs that hold a copy.
 
 mod apply;
 mod cascade;
-mod case;
+
 mod destruction;
 mod follow;
 mod imported;
 mod order;
 mod rebuilt;
+mod receipts;
 mod record;
 mod replay;
 mod supersessions;
@@ -30,17 +30,18 @@ use tokio::sync::Notify;
 
 use crate::log::LocalLog;
 use crate::publish::Publisher;
-use crate::review::ReviewQueue;
+use crate::serving::{Serving, strength};
+pub use crate::serving::{WithdrawalCase, is_withdrawn};
 
 pub use cascade::run_cascade_loop;
-pub use case::{WithdrawalCase, is_withdrawn};
+
 pub use cresset_protocol::log::leaf::WithdrawReason as Class;
 pub use destruction::{DestructionOutcome, DestructionScope, LegalHold, destroy_when_due};
 pub(crate) use follow::register_direct_view;
 pub(crate) use imported::drop_reimported_copies;
 pub use order::{LocalWithdrawalOutcome, LocalWithdrawalRequest};
 pub use record::{ComplianceReport, ComplianceStatus, UndeliveredReason, UnnotifiedRecipient, WithdrawalRecord};
-pub(crate) use replay::{finish_unapplied_withdrawals, log_cut_off_withdrawals};
+pub(crate) use replay::log_lost_withdrawals;
 pub(crate) use supersessions::run_supersession_logging_loop;
 pub use too_wide::run_overshare_withdrawal_loop;
 
@@ -52,7 +53,7 @@ pub struct Withdrawals {
     log: Arc<LocalLog>,
     store: Arc<Store>,
     publisher: Arc<Publisher>,
-    review: Arc<ReviewQueue>,
+    serving: Arc<Serving>,
     /// Seconds from a withdrawal to the destruction of this hub's copy.
     destroy_after_s: u64,
     /// Held while the logs are followed.
@@ -79,12 +80,12 @@ pub struct Withdrawals {
 }
 
 impl Withdrawals {
-    pub(crate) fn new(publisher: Arc<Publisher>, review: Arc<ReviewQueue>, destroy_after_s: u64) -> Self {
+    pub(crate) fn new(publisher: Arc<Publisher>, destroy_after_s: u64) -> Self {
         Self {
             log: publisher.log().clone(),
             store: publisher.store().clone(),
+            serving: publisher.serving.clone(),
             publisher,
-            review,
             destroy_after_s,
             following: Mutex::new(()),
             propagating: Mutex::new(()),
@@ -125,11 +126,5 @@ pub fn parse_class(name: &str) -> Result<Class, String> {
 
 /// Whether `second` is a stronger class than `first`. A repeated withdrawal has no effect unless it is stronger.
 pub fn is_stronger_class(second: Class, first: Class) -> bool {
-    let rank = |class| match class {
-        Class::Error => 0,
-        Class::LegalOrder => 1,
-        Class::SourceProtection => 2,
-        Class::PersonalData => 3,
-    };
-    rank(second) > rank(first)
+    strength(second) > strength(first)
 }

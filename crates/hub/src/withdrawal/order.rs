@@ -8,9 +8,9 @@
 //! 1. Check the reason, and end all that waits of these versions.
 //! 2. Check that this hub has published one of them.
 //! 3. Lock the object and read its copies. For an imported object, record whether its sender may send it again.
-//! 4. Append an urgent leaf to the log for each view that is not withdrawn yet, and write the request to the journal.
+//! 4. Append an urgent leaf to the log for each view that is not withdrawn yet.
 //! 5. Stop serving the local copies, and queue their destruction and the withdrawal of objects derived from them.
-//! 6. Delete the views' envelopes, and enter the withdrawal in the register, which collects the other hubs' receipts.
+//! 6. Journal the request, delete the views' envelopes, and enter the withdrawal in the register, which collects the other hubs' receipts.
 //!
 //! Steps 4 to 6 are [`Withdrawals::withdraw_views`].
 //!
@@ -265,18 +265,16 @@ impl Withdrawals {
         let remaining = self.exclude_withdrawn_views(request, views.to_vec())?;
         let logged = self.log_withdrawal(request, &remaining)?;
 
-        // Also write it to the journal, which survives a restore from backup, so that it can be repeated without
-        // any peer.
+        self.hide_own_copies(own, request.class, self.log.now(), DestructionRule::ByClass)?;
+
+        // The leaves may be lost with the disk before any peer has them.
         let journal_entry = match logged {
             LogOutcome::NothingNew => None,
             LogOutcome::Stored | LogOutcome::Signed => Some(self.journal_request(request, &remaining, own)?),
         };
 
-        // Hide our copies, and only then enter it in the register of withdrawals: recovery after a crash skips
-        // whatever is registered.
-        self.hide_own_copies(own, request.class, self.log.now(), DestructionRule::ByClass)?;
+        // The register comes last, because recovery after a crash skips whatever is registered.
         self.record_withdrawal_and_delete_envelopes(request, &remaining, self.log.now())?;
-
         if let Some(name) = journal_entry {
             self.mark_applied(&name)?;
         }
@@ -419,7 +417,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        self.store.receive(vec![ProcessedLeaf { object: Some(copy), ..ProcessedLeaf::nothing(log, index) }])?;
+        self.serving.receive(vec![ProcessedLeaf { object: Some(copy), ..ProcessedLeaf::nothing(log, index) }])?;
         Ok(true)
     }
 }

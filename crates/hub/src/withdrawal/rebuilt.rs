@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{LeafIndex, LogId, ObjectUuid};
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRef, ObjectStatus};
-use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::follow::load_scan_position;
+use super::order::DestructionRule;
 use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, cascade, is_stronger_class};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::ownership::load_own_versions;
@@ -18,6 +18,7 @@ use crate::counted_lock::CountedLock;
 use crate::error::ServiceError;
 use crate::log::erasures::find_version_at_leaf;
 use crate::publish::rebuild::PendingInput;
+use crate::serving::{Cause, Update, find_cause, load_exclusions};
 use crate::tables::Table;
 
 /// For a withdrawal whose own reason was lost.
@@ -44,16 +45,13 @@ impl Withdrawals {
         let position = |copy: &ObjectRef| if copy.log == self.log.id { copy.index } else { LeafIndex(0) };
         let Some(first) = copies.iter().map(position).min() else { return Ok(true) };
 
-        // First apply the withdrawals in the journal, the record that survives a restore.
-        self.apply_journaled_requests_to(&copies)?;
-
-        // Then those in the log. Only after that log the missing ones, so that none is logged twice.
+        // Apply the withdrawals in the log before logging the missing ones, so that none is logged twice.
         if !self.rewind_and_reapply_withdrawals(first, intake)? {
             return Ok(false);
         }
 
         // Log whatever is still missing for the objects of these rebuilt copies.
-        self.complete_waiting_requests()?;
+        self.log_missing_withdrawals()?;
         for uuid in BTreeSet::from_iter(copies.iter().map(|copy| copy.uuid)) {
             self.repeat_withdrawals_of_object(&uuid)?;
             self.withdraw_overshared_rebuilt_versions(&uuid, &copies)?;
@@ -75,33 +73,37 @@ impl Withdrawals {
         Ok(load_scan_position(&self.store, &self.log.id)? >= size.0)
     }
 
-    /// Repeats the withdrawals of an own object, so that they also cover the views that were unknown when they were
-    /// logged.
+    /// Extends the withdrawals of an own object to the copies and views that were unknown when they were logged.
     fn repeat_withdrawals_of_object(&self, uuid: &ObjectUuid) -> Result<(), ServiceError> {
-        // An imported version may have returned after its withdrawal.
-        if self.publisher.catalog().is_imported(uuid)? {
-            return Ok(());
-        }
-        // Cases come oldest first, so the newest version of each class remains.
-        let mut newest_by_class = BTreeMap::new();
-        for case in self.list_cases_of_object(uuid)? {
-            let Some(copy) = case.object else { continue };
+        let catalog = self.publisher.catalog();
+        let _object = self.publisher.object_locks().lock([*uuid].into());
+        let exclusions = load_exclusions(&self.store, uuid)?;
 
+        let mut by_class = BTreeMap::<_, Vec<_>>::new();
+        for copy in catalog.load_own_copies(uuid)? {
             // Such a case may stem from a stricter version, which withdraws from some hubs only.
-            let is_doubtful = case.class.0 == Class::SourceProtection && case.awaits_confirmation();
-            if case.origin == self.log.me && !is_doubtful {
-                newest_by_class.insert(case.class.0, copy.version);
+            let case = WithdrawalCase::get(&self.store, &copy.object.log, copy.object.index)?;
+            let is_doubtful =
+                case.is_some_and(|case| case.class.0 == Class::SourceProtection && case.awaits_confirmation());
+            if !is_doubtful
+                && let Some(class) = find_cause(&copy.object, &[], &exclusions).and_then(Cause::withdrawal_class)
+            {
+                by_class.entry(class).or_default().push(copy);
             }
         }
 
-        // The original reason and requester may have been lost in the restore.
-        let recall = self.find_record(uuid)?.filter(|recall| !recall.reason.trim().is_empty());
-        for (class, version) in newest_by_class {
-            let request = match &recall {
-                Some(recall) => LocalWithdrawalRequest::new(*uuid, class, &recall.reason, &recall.by),
-                None => LocalWithdrawalRequest::new(*uuid, class, REASON, ""),
-            };
-            self.withdraw_up_to(&request, version)?;
+        // The original reason, requester and time may have been lost in the restore.
+        let recall = self.find_record(uuid)?;
+        let (reason, by) = match &recall {
+            Some(recall) if !recall.reason.trim().is_empty() => (recall.reason.as_str(), recall.by.as_str()),
+            _ => (REASON, ""),
+        };
+        let at = recall.as_ref().map_or_else(|| self.log.now(), |recall| recall.at);
+
+        for (class, copies) in by_class {
+            self.hide_own_copies(&copies, class, at, DestructionRule::ByClass)?;
+            let request = LocalWithdrawalRequest::new(*uuid, class, reason, by);
+            self.withdraw_views(&request, &catalog.load_views_of_copies(&copies)?, &copies)?;
         }
         Ok(())
     }
@@ -167,11 +169,12 @@ impl Withdrawals {
 
         // Delete those rows, and queue a check of each input: it may have been withdrawn or restricted while the
         // link was missing.
-        let mut update = WithdrawalBatch { cursors: resolved, ..WithdrawalBatch::default() };
+        let mut update = Update::default();
+        update.rows = resolved;
         for source in sources {
             cascade::queue_dependents_check(&source.uuid, &mut update);
         }
-        self.store.update(update)?;
+        self.serving.apply(update)?;
         Ok(true)
     }
 

@@ -10,14 +10,14 @@ use cresset_protocol::log::private::WithdrawCode;
 use cresset_protocol::log::slot::LeafRef;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_provenance::StoreError;
-use cresset_provenance::withdrawal::WithdrawalBatch;
+
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
 use super::{Class, LocalWithdrawalRequest, Withdrawals, is_stronger_class};
 use crate::catalog::views::ReleasedView;
 use crate::membership::{HubBlockReason, MembershipSnapshot};
-use crate::tables::Table;
+use crate::tables::{self, Table};
 
 /// Deadline for a hub to comply with a withdrawal or state a legal ground: 72 hours, plus one for its receipt to arrive.
 const DESTRUCTION_DEADLINE_S: u64 = 73 * 3_600;
@@ -279,7 +279,7 @@ impl Withdrawals {
 
     fn save_records(&self, recalls: &[WithdrawalRecord]) -> Result<(), StoreError> {
         let snapshot = self.log.membership.snapshot();
-        let mut update = WithdrawalBatch::default();
+        let mut rows = Vec::new();
 
         // A suspended hub is asked once it is reinstated.
         let may_answer = |hub: &&HubEntry| matches!(hub.status, HubStatus::Active | HubStatus::Suspended);
@@ -288,10 +288,10 @@ impl Withdrawals {
 
         for recall in recalls {
             let is_pending = others.iter().any(|hub| !recall.needs_no_further_receipt_from(hub));
-            update.cursors.push(Table::WithdrawalRecords.cbor_row(recall.uuid, recall));
-            update.cursors.push(Table::PendingReceipts.change(recall.uuid, is_pending.then(Vec::new)));
+            rows.push(Table::WithdrawalRecords.cbor_row(recall.uuid, recall));
+            rows.push(Table::PendingReceipts.change(recall.uuid, is_pending.then(Vec::new)));
         }
-        self.store.update(update)
+        tables::commit(&self.store, rows)
     }
 
     /// The recipients of a withdrawn object that are not sent its withdrawal.

@@ -3,8 +3,7 @@
 //! Those in the log are applied again. Those whose leaves were discarded are logged again: the register already has them, so neither
 //! the journal nor a repeated command would tell the other hubs.
 //!
-//! Local withdrawals are also recorded in the [journal](crate::state::journal). A restored hub can then hide the
-//! objects without contacting a peer, and log again any withdrawal that was lost before it was signed.
+//! Requests are in the [journal](crate::state::journal), so one whose leaves a restore has lost is logged again too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use minicbor::{Decode, Encode};
 
 use super::follow::{LoggedWithdrawal, load_scan_position};
 use super::order::{DestructionRule, LocalWithdrawalRequest};
-use super::{Class, WithdrawalRecord, Withdrawals, is_withdrawn};
+use super::{Class, Withdrawals, is_withdrawn};
 use crate::catalog::ownership::load_own_versions;
 use crate::catalog::views::ReleasedView;
 use crate::error::ServiceError;
@@ -103,42 +102,22 @@ impl Withdrawals {
         Ok(())
     }
 
-    /// Returns false if a withdrawal has to wait for the log to open. One that fails does not hold up the others.
-    fn try_log_cut_off_withdrawals(&self) -> Result<bool, ServiceError> {
-        let mut outcome = Ok(true);
+    /// Logs the withdrawals that the log lacks. The caller has followed it to its end. One that fails holds up no other.
+    pub(super) fn log_missing_withdrawals(&self) -> Result<(), ServiceError> {
+        let mut outcome = Ok(());
+        for name in self.list_unapplied_requests()? {
+            outcome = outcome.and(self.complete_journaled_withdrawal(&name));
+        }
+
         for record in self.list_pending_records()? {
             for (view, class) in record.views_with_classes() {
-                match self.log_withdrawal_if_cut_off(&record, view, class) {
-                    Ok(true) => {}
-                    Ok(false) => return Ok(false),
-                    Err(error) => {
-                        let object = record.uuid.hyphenated();
-                        tracing::error!(object, %error, "cannot log a withdrawal again; other hubs may still serve the object");
-                        outcome = Err(error);
-                    }
+                if self.needs_new_withdrawal_leaf(view, class)? {
+                    let request = LocalWithdrawalRequest::new(record.uuid, class, &record.reason, &record.by);
+                    outcome = outcome.and(self.log_withdrawal(&request, std::slice::from_ref(view)).map(drop));
                 }
             }
         }
         outcome
-    }
-
-    /// Returns false if it has to wait for the log to open.
-    fn log_withdrawal_if_cut_off(
-        &self,
-        record: &WithdrawalRecord,
-        view: &ReleasedView,
-        class: Class,
-    ) -> Result<bool, ServiceError> {
-        if !self.needs_new_withdrawal_leaf(view, class)? {
-            return Ok(true);
-        }
-        if !self.log.writer.status().gate_open {
-            return Ok(false);
-        }
-
-        let request = LocalWithdrawalRequest::new(record.uuid, class, &record.reason, &record.by);
-        self.log_withdrawal(&request, std::slice::from_ref(view))?;
-        Ok(true)
     }
 
     /// Whether `view` is in an earlier generation, and its withdrawal is in no log.
@@ -178,14 +157,9 @@ impl Withdrawals {
         Table::AppliedRequests.open(&self.store).set(name, &[])
     }
 
-    /// Hides the copies covered by requests that a restore or crash left unapplied, and returns those requests' row names.
-    pub(crate) fn hide_copies_of_unapplied_requests(&self) -> Result<Vec<String>, StoreError> {
-        let names = self.list_unapplied_requests()?;
-        // A hub must start on a full disk. A background job tries again.
-        for error in names.iter().filter_map(|name| self.load_request_and_hide_copies(name).err()) {
-            tracing::error!(%error, "a withdrawal from the journal cannot be applied yet");
-        }
-        Ok(names)
+    /// Hides the copies of the requests in the journal of a release up to 0.5.0, which journaled no exclusions.
+    pub(crate) fn hide_copies_of_unapplied_requests(&self) -> Result<(), StoreError> {
+        self.list_unapplied_requests()?.iter().try_for_each(|name| self.load_request_and_hide_copies(name).map(drop))
     }
 
     fn list_unapplied_requests(&self) -> Result<Vec<String>, StoreError> {
@@ -193,22 +167,6 @@ impl Withdrawals {
         let mut names = Table::WithdrawalRequests.open(&self.store).list_names("")?;
         names.retain(|name| applied.binary_search(name).is_err());
         Ok(names)
-    }
-
-    /// Completes the requests that have waited for an opening. The caller has followed the local log to its end.
-    pub(super) fn complete_waiting_requests(&self) -> Result<(), ServiceError> {
-        self.list_unapplied_requests()?.iter().try_for_each(|name| self.complete_journaled_withdrawal(name))
-    }
-
-    /// Applies the requests that name one of these copies, which were missing when the journal was replayed.
-    pub(super) fn apply_journaled_requests_to(&self, copies: &BTreeSet<ObjectRef>) -> Result<(), StoreError> {
-        for name in Table::WithdrawalRequests.open(&self.store).list_names("")? {
-            let stored = Table::WithdrawalRequests.open(&self.store).get_cbor::<JournaledWithdrawal>(&name)?;
-            if stored.is_some_and(|stored| stored.copies.iter().any(|copy| copies.contains(copy))) {
-                self.load_request_and_hide_copies(&name)?;
-            }
-        }
-        Ok(())
     }
 
     fn load_request_and_hide_copies(&self, name: &str) -> Result<Option<JournaledWithdrawal>, StoreError> {
@@ -284,10 +242,17 @@ impl Withdrawals {
     }
 }
 
-/// Returns once the current log has each such withdrawal.
-pub(crate) async fn log_cut_off_withdrawals(service: Arc<Withdrawals>, job: Job<'_>) {
+/// Returns once the current log has every withdrawal that a restore or the end of a generation has cost it.
+pub(crate) async fn log_lost_withdrawals(service: Arc<Withdrawals>, job: Job<'_>) {
     let retry = Next::After(RETRY_PERIOD);
-    job.run(retry, || Ok(if service.try_log_cut_off_withdrawals()? { Next::Done } else { retry })).await;
+    job.run(retry, || {
+        if !service.has_scanned_own_log()? {
+            service.arrived.notify_one();
+            return Ok(retry);
+        }
+        service.log_missing_withdrawals().map(|()| Next::Done)
+    })
+    .await;
 }
 
 #[derive(Encode, Decode)]
@@ -314,30 +279,4 @@ impl JournaledWithdrawal {
     fn to_request(&self) -> LocalWithdrawalRequest {
         LocalWithdrawalRequest::new(self.uuid, self.class.0, &self.reason, &self.by)
     }
-}
-
-/// Completes the requests that [`Withdrawals::hide_copies_of_unapplied_requests`] returned, once the local log is up to date.
-pub(crate) async fn finish_unapplied_withdrawals(service: Arc<Withdrawals>, mut names: Vec<String>, mut job: Job<'_>) {
-    if names.is_empty() {
-        return;
-    }
-
-    let retry = Next::After(RETRY_PERIOD);
-    job.wait(retry).await;
-    job.run(retry, || {
-        if !service.has_scanned_own_log()? {
-            return Ok(retry);
-        }
-
-        // One that fails does not hold up the others.
-        let mut outcome = Ok(Next::Done);
-        for name in std::mem::take(&mut names) {
-            if let Err(error) = service.complete_journaled_withdrawal(&name) {
-                names.push(name);
-                outcome = Err(error);
-            }
-        }
-        outcome
-    })
-    .await;
 }

@@ -1,6 +1,7 @@
 //! Hubs with real logs and envelopes; the tests carry them across in place of the network.
 
 mod derived;
+mod overlaps;
 mod quarantine;
 mod rebuilt;
 mod restored;
@@ -85,7 +86,9 @@ fn mirror(from: &HubServices, to: &HubServices) {
     let size = store.logs.log_size(&log).unwrap().0;
     let entries = from.log.store.logs.entries(&log, size..u64::MAX).unwrap();
     if !entries.is_empty() {
-        store.logs.commit_mirror(&log, LeafIndex(size), &entries, None, &[]).unwrap();
+        let with_envelope = (size..).map(LeafIndex).zip(&entries).filter(|(_, entry)| entry.header.is_some());
+        let inbox = Vec::from_iter(with_envelope.map(|(index, _)| index));
+        store.logs.commit_mirror(&log, LeafIndex(size), &entries, None, &inbox).unwrap();
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
-use cresset_provenance::withdrawal::WithdrawalBatch;
 
 use super::{Class, LocalWithdrawalRequest, Withdrawals, cascade};
 use crate::catalog::lineage::LineageSource;
@@ -17,6 +16,7 @@ use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::publish::release::forecast::UnconfirmedWithdrawal;
 use crate::publish::versions::narrowing;
+use crate::serving::Update;
 use crate::tables::Table;
 
 /// Lets changes gather, so that a bulk import is examined in pages.
@@ -171,14 +171,12 @@ impl Withdrawals {
         uuid: ObjectUuid,
         views: &[ReleasedView],
     ) -> Result<(), ServiceError> {
-        let mut update = WithdrawalBatch::default();
+        let mut update = Update::default();
         for view in views.iter().filter(|view| view.envelope.is_some()) {
             let source = LineageSource { uuid, version: view.version, origin: self.log.me };
             cascade::queue_withdrawn_input(&source, Class::SourceProtection, &mut update);
         }
 
-        self.store.update(update)?;
-        self.cascading.notify_one();
-        Ok(())
+        Ok(self.apply_and_cascade(update)?)
     }
 }

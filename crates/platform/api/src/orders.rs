@@ -12,11 +12,11 @@ use cresset_hub::startup::HubServices;
 use cresset_hub::state::orders::{OperatorDecision, OperatorRestrictions, UNCONFIRMED_RESTORE};
 use cresset_hub::subject::SubjectValueMatcher;
 use cresset_hub::text::format_utc_time;
-use cresset_protocol::ids::{HubId, LogId, TreeSize, UnixSeconds};
+use cresset_protocol::ids::{HubId, UnixSeconds};
 use cresset_protocol::limits::REASON_BYTES_MAX;
 use cresset_protocol::log::events::{ActionKind, HubEvent, PeerOrder};
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
-use cresset_provenance::{Store, StoreError};
+use cresset_provenance::Store;
 use serde::{Deserialize, Serialize};
 
 use crate::caller::Caller;
@@ -201,26 +201,9 @@ impl OperatorActionLog {
         let hub = self.find_other_hub(name)?;
         decision.reason = validate_operator_reason(decision.reason)?;
 
-        // A damaged store must not prevent an emergency order. Without sizes, it covers the whole logs.
-        let settled = self.find_settled_sizes(&hub).unwrap_or_default();
-        self.update_restrictions(|restrictions| restrictions.block(hub.id, settled, decision.clone()))?;
+        self.update_restrictions(|restrictions| restrictions.block(hub.id, decision.clone()))?;
         self.log.log_event(HubEvent::PeerOrder { hub: hub.id, order: PeerOrder::Block });
         Ok((format!("block {}", format_hub_name(&hub)), decision.reason))
-    }
-
-    /// The size of each of a hub's logs up to its first leaf that is still in the inbox, so that a block also stops a backlog.
-    fn find_settled_sizes(&self, hub: &HubEntry) -> Result<Vec<(LogId, TreeSize)>, StoreError> {
-        let mut sizes = Vec::new();
-        for stored in self.store.logs.logs()?.iter().filter(|stored| hub.logs.iter().any(|log| log.id == stored.id)) {
-            sizes.push((stored.id, self.store.logs.log_size(&stored.id)?));
-        }
-
-        for (log, first, _) in self.store.queues.due_inbox(UnixSeconds(u64::MAX), 1)? {
-            if let Some((_, size)) = sizes.iter_mut().find(|(listed, _)| *listed == log) {
-                size.0 = size.0.min(first.0);
-            }
-        }
-        Ok(sizes)
     }
 
     /// Unblocks the named hub. Returns the action's description and the validated reason.

@@ -14,9 +14,9 @@ use super::*;
 use crate::foreign::ObjectDisposition;
 use crate::fsck::{FsckOptions, StorePart};
 use crate::objects::NewObject;
-use crate::queues::HeldObjectDecision;
 use crate::record::{ObjectRecord, ObjectRef, ObjectStatus, QueueNumber};
 use crate::schema::Cf;
+use crate::withdrawal::WithdrawalBatch;
 use crate::{NewPayload, ProcessedLeaf, Store, StoreOptions};
 
 pub(crate) const LOG: LogId = LogId([2; 32]);
@@ -158,9 +158,11 @@ fn the_newest_version_decides_and_its_withdrawal_hides_the_object() {
     let [first, second] = [1, 2].map(|version| put(&store, record(1, version), &["a"]));
     let held = put(&store, ObjectRecord { standing: ObjectStatus::Held, ..record(1, 3) }, &["a"]);
     assert_eq!(live(), Some(second));
-    store.queues.rule_on(QueueNumber(0), &held, HeldObjectDecision::Admit, b"").unwrap();
+    let set_status =
+        |status| store.update(WithdrawalBatch { standings: vec![(held, status)], ..Default::default() }).unwrap();
+    set_status(ObjectStatus::Admitted);
     assert_eq!(live(), Some(held));
-    store.objects.set_status(&held, ObjectStatus::Withdrawn).unwrap();
+    set_status(ObjectStatus::Withdrawn);
     assert!(
         matches!(store.catalog.current(&uuid(1)).unwrap(), CurrentVersion::Withdrawn(record) if record.object == held)
     );
@@ -267,7 +269,7 @@ fn erasure_takes_each_version_out_of_its_run() {
     rebuild::rebuild_indexes(&store.db).unwrap();
     let mut batch = store.db.new_batch();
     for object in &objects[1..] {
-        store.objects.delete_content_and_set_status(&mut batch, object, ObjectStatus::Withdrawn).unwrap();
+        store.objects.delete_content(&mut batch, object).unwrap();
     }
     batch.commit().unwrap();
     assert_eq!([Cf::Index, Cf::Summary].map(|cf| store.db.scan(cf, &[], None).count()), [0, 0]);
@@ -388,7 +390,8 @@ fn dropping_a_case_and_leaving_destroy_every_entry() {
     let object = held.object;
     let review = Some(b"canary-case".to_vec());
     store.receive(vec![ProcessedLeaf { review, ..reception(held, Some(entry(&store, &["canary-held"]))) }]).unwrap();
-    store.queues.rule_on(QueueNumber(0), &object, HeldObjectDecision::Drop, b"").unwrap();
+    store.objects.erase_object(&object).unwrap();
+    store.queues.remove(crate::queues::Queue::Review, &[QueueNumber(0)]).unwrap();
     assert_eq!(store.catalog.candidates(&[vec![term(&store, "canary-held")]]).unwrap(), [Some([].into())]);
     assert_eq!(leaks(&store, dir.path()), [""; 0]);
     assert_eq!(

@@ -7,7 +7,7 @@ use cresset_protocol::ids::{LeafIndex, LogId};
 use crate::error::Result;
 use crate::logs::inbox;
 use crate::queues::Queues;
-use crate::schema::{Cf, Key};
+use crate::schema::{Cf, Key, parse_trailing_number};
 
 const PREFIX: &[u8] = b"deferred/";
 
@@ -34,6 +34,13 @@ impl Queues {
     /// Counts deferred leaves, up to `limit`.
     pub fn deferred_count(&self, limit: usize) -> Result<u64> {
         self.db.count(Cf::Cursor, PREFIX, limit)
+    }
+
+    /// The first `limit` deferred leaves of a log.
+    pub fn list_deferred(&self, log: &LogId, limit: usize) -> Result<Vec<LeafIndex>> {
+        let prefix = Key::from_bytes(PREFIX).append(Key::from_log(self.logs.log_number(log)?).as_ref());
+        let rows = self.db.scan(Cf::Cursor, prefix.as_ref(), None).take(limit);
+        rows.map(|row| Ok(LeafIndex(parse_trailing_number(&row?.0).unwrap_or(0)))).collect()
     }
 
     /// Resumes up to `limit` deferred leaves and returns the count. Those with [`DeferredRetry::Inbox`] go back into the inbox.

@@ -5,6 +5,7 @@ use super::*;
 use crate::objects::NewObject;
 use crate::reception::ProcessedLeaf;
 use crate::record::ObjectRecord;
+use crate::record::{ObjectRef, ObjectStatus};
 use crate::store::Store;
 
 const LOG: LogId = LogId([2; 32]);
@@ -112,25 +113,4 @@ fn held(index: u64) -> ProcessedLeaf {
     };
     let object = NewObject { record, payload: Zeroizing::new(vec![8]).into(), observables: vec!["192.0.2.1".into()] };
     ProcessedLeaf { object: Some(object), review: Some(vec![0]), ..ProcessedLeaf::nothing(LOG, LeafIndex(index)) }
-}
-
-#[test]
-fn a_ruling_serves_or_destroys_and_tells_the_owner() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = store(dir.path());
-    store.logs.register_log(&LOG, "ee.example/prov/1", b"manifest").unwrap();
-    store.receive(vec![held(1), held(2)]).unwrap();
-    let versions = store.objects.object_versions(&ObjectUuid([5; 16])).unwrap();
-    let waiting = store.queues.list(Queue::Review, 9).unwrap();
-    for ((number, _), (record, ruling)) in
-        waiting.iter().zip(versions.iter().zip([HeldObjectDecision::Admit, HeldObjectDecision::Drop]))
-    {
-        store.queues.rule_on(*number, &record.object, ruling, b"said").unwrap();
-    }
-    let standings: Vec<_> = store.objects.object_versions(&ObjectUuid([5; 16])).unwrap();
-    let standings: Vec<_> = standings.iter().map(|record| (record.standing, record.title.as_str())).collect();
-    assert_eq!(standings, [(ObjectStatus::Admitted, "title"), (ObjectStatus::Dropped, "")]);
-    assert!(matches!(store.objects.payload(&versions[1].object), Err(StoreError::Erased)));
-    assert!(store.queues.list(Queue::Review, 9).unwrap().is_empty());
-    assert_eq!(store.queues.statements(9).unwrap().len(), 2);
 }

@@ -206,7 +206,8 @@ fn objects_are_found_opened_and_erased_for_good() {
         assert_eq!(search(&store, "198.51.100.2", 10)[0].1.title, "canary-title-2");
         assert_eq!(search(&store, "beacon.example.org", 3).len(), 3);
         assert_eq!(store.objects.objects_since(UnixSeconds(103), 10).unwrap().len(), 2);
-        store.objects.set_status(&name_of(1), ObjectStatus::Held).unwrap();
+        let standings = vec![(name_of(1), ObjectStatus::Held)];
+        store.update(cresset_provenance::withdrawal::WithdrawalBatch { standings, ..Default::default() }).unwrap();
         assert_eq!(store.objects.object_versions(&ObjectUuid([1; 16])).unwrap()[0].standing, ObjectStatus::Held);
         // No lookup treats an object past a fork as valid.
         store.logs.put_evidence(&LOG, TreeSize(4), b"shallow").unwrap();

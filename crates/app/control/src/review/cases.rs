@@ -2,23 +2,25 @@
 
 use cresset_api::caller::Caller;
 use cresset_api::orders::validate_operator_reason;
-use cresset_hub::access::{ObjectHandle, record_admission};
+use cresset_hub::access::ObjectHandle;
 use cresset_hub::error::ServiceError;
-use cresset_hub::ingest::{find_conflict_with_stored, find_format_fault, find_refusal_reason};
+use cresset_hub::ingest::{
+    HeldObjectDecision, find_conflict_with_stored, find_format_fault, find_refusal_reason, rule_on_held_object,
+};
+use cresset_hub::publish;
 use cresset_hub::review::{self, ReceivedCase, ReviewQueueCase, Waiting, summarise_by_source};
-use cresset_hub::{publish, sightings};
 use cresset_interop::attachment::without_key;
 use cresset_interop::intake::StatedLabel;
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_protocol::codec;
 use cresset_protocol::limits::SHARE_BYTES_MAX;
-use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
+
 use cresset_protocol::object::cti::{Attribute, CtiObject, Unit};
 use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
-use cresset_provenance::queues::{HeldObjectDecision, Queue, QueueNumber};
+use cresset_provenance::queues::{Queue, QueueNumber};
 
 use super::{
     CaseSummary, CaseUnit, HeldContentResponse, ReviewCaseResponse, ReviewDecisionRequest, ReviewListResponse,
@@ -150,23 +152,10 @@ impl ReviewService {
         if decision == HeldObjectDecision::Admit {
             let record =
                 self.store.objects.object(&case.object)?.ok_or_else(|| ServiceError::not_found("the object"))?;
-            let view = self.ensure_releasable(case, &record)?;
-            self.catalog.yield_unshared_copies(&case.object.uuid)?;
-            sightings::add(&self.store, &sightings::extract_sightings_with_leaf(&record, self.log.now(), &view))?;
-            record_admission(&self.store, &case.object.uuid, self.log.now())?;
+            self.ensure_releasable(case, &record)?;
         }
 
-        // The receipt tells the object's owner of the outcome, and is stored together with the decision.
-        let log = case.object.log;
-        let index = case.object.index;
-        let target = LeafRef { log, index, leaf: self.store.logs.entry(&log, index)?.leaf.hash() };
-        let (outcome, reason) = match decision {
-            HeldObjectDecision::Admit => (ReceiptOutcome::Admitted, None),
-            HeldObjectDecision::Drop => (ReceiptOutcome::RefusedByPolicy, Some(case.reason.code().to_owned())),
-        };
-        let statement = codec::encode(&SlotStatement::Receive { target, outcome, at: self.log.now(), reason });
-        self.store.queues.rule_on(number, &case.object, decision, &statement)?;
-
+        rule_on_held_object(&self.ingest, number, case, decision)?;
         if decision == HeldObjectDecision::Admit {
             self.ingest.received.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         }
@@ -175,8 +164,8 @@ impl ReviewService {
 
     /// Checks that a reviewer may accept another hub's object that was stopped on arrival. Time has passed since
     /// then, so the checks are repeated. A reviewer cannot override a conflict with another object, the current
-    /// policy or a format fault; each error says what to do instead. Returns its content.
-    fn ensure_releasable(&self, case: &ReceivedCase, record: &ObjectRecord) -> Result<VerifiedView, ServiceError> {
+    /// policy or a format fault; each error says what to do instead.
+    fn ensure_releasable(&self, case: &ReceivedCase, record: &ObjectRecord) -> Result<(), ServiceError> {
         // A reason that has its own remedy cannot be settled by approval.
         if let Some(remedy) = case.reason.remedy() {
             return Err(ServiceError::usage_error(format!(
@@ -206,7 +195,7 @@ impl ReviewService {
         if let Some(fault) = find_format_fault(&self.catalog.formats, &view) {
             return Err(ServiceError::usage_error(fault).with_hint("upgrade Cresset on this hub first"));
         }
-        Ok(view)
+        Ok(())
     }
 
     fn open_stored_view(&self, case: &ReceivedCase) -> Result<VerifiedView, ServiceError> {

@@ -554,7 +554,7 @@ async fn no_hub_fills_the_review_queue_of_another() {
     };
     hub.status.log.store().receive((2..CASES_PER_LOG_MAX as u64).map(case).collect()).unwrap();
     assert_eq!(review::count_held_by_log(&hub.status.review).unwrap()[&log], CASES_PER_LOG_MAX - 1);
-    let mut intake = cresset_hub::ingest::IngestBatch::new(&hub.status.ingest);
+    let mut intake = cresset_hub::ingest::IngestBatch::new(&hub.status.ingest).unwrap();
     assert!(intake.try_reserve_review_slot(&log).unwrap() && !intake.try_reserve_review_slot(&log).unwrap());
     assert!(intake.try_reserve_review_slot(&LogId([2; 32])).unwrap());
 }

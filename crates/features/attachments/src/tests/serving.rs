@@ -46,7 +46,7 @@ async fn only_active_hubs_that_were_given_the_key_are_served_and_each_is_logged_
     );
     assert!(side.uploads().begin_or_resume(OPERATOR, new_upload(5)).await.is_err());
     membership.update_restrictions(now, |brake| brake.releases = None).unwrap();
-    membership.update_restrictions(now, |brake| brake.block(ee, Vec::new(), order())).unwrap();
+    membership.update_restrictions(now, |brake| brake.block(ee, order())).unwrap();
     assert_eq!(ask(ee, id, 0).await, Err(RequestRejection::NotFound));
     membership.update_restrictions(now, |brake| brake.unblock(&ee)).unwrap();
     assert_eq!(ask(ee, id, 0).await, Ok(33));

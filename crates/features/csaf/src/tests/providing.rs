@@ -205,6 +205,36 @@ async fn an_embargoed_advisory_is_released_and_served_when_its_date_comes() {
     assert!(!at_lu.contains("WITHDRAWN"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hub_that_is_blocked_when_an_embargo_ends_gets_the_advisory_afterwards() {
+    let hub = provider(true).await;
+    let services = &hub.hub.services;
+    let log = &services.log;
+    let end = jiff::Timestamp::from_second((log.now().0 + 600).try_into().unwrap()).unwrap();
+    for (id, label) in [("SOON", "WHITE"), ("NAMED", "AMBER")] {
+        let mut advisory = advisory(id, label);
+        advisory["document"]["notes"].as_array_mut().unwrap().pop();
+        advisory["document"]["distribution"]["text"] = json!(format!("cresset:not-before=\"{end}\""));
+        publish(&hub, &advisory).await;
+    }
+
+    let lu = hub.hub.start_peer("LU", services.catalog.formats.clone()).await;
+    let order = cresset_hub::state::orders::OperatorDecision { uid: 0, at: log.now(), reason: "a test".into() };
+    log.membership.update_restrictions(log.now(), |orders| orders.block(lu.log.me, order)).unwrap();
+    hub.hub.pass(601);
+    cresset_tasks::block_in_place(|| cresset_hub::publish::waiting::release_due(&hub.context.publisher)).unwrap();
+    assert!(services.review.list_waiting().unwrap().is_empty());
+
+    log.membership.update_restrictions(log.now(), |orders| orders.unblock(&lu.log.me)).unwrap();
+    let arrived = async {
+        while lu.catalog.scan(&Query::default()).count() < 2 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            cresset_tasks::block_in_place(|| cresset_hub::startup::fixture::replicate(services, &lu));
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), arrived).await.unwrap();
+}
+
 mod slow {
     use super::*;
 

@@ -11,7 +11,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use super::{DeliveredVersions, TransferDisclosure, TransferOffer, TransferReader};
 use crate::access::grant::{ReadGrant, Visibility};
 use crate::access::handle::ObjectHandle;
-use crate::catalog::superseded;
+use crate::serving;
 use crate::withdrawal::{Class, WithdrawalCase};
 
 /// Withdrawal class for data that local policy or the account now hides. The same content may be transferred again later.
@@ -87,7 +87,7 @@ impl TransferReader<'_> {
         // stricter marking. The notice of replacement can arrive before that version, so this is checked here.
         let is_withheld_now = is_hidden || offer.is_some_and(|later| !later.grant.shows_all_unchanged());
         let is_last_delivered = delivered.newest() == Some(version);
-        if is_withheld_now && is_last_delivered && superseded::is_hidden(store, record)? {
+        if is_withheld_now && is_last_delivered && serving::is_hidden(store, record)? {
             return Ok(Some(STRICTER));
         }
 
@@ -99,7 +99,7 @@ impl TransferReader<'_> {
     fn determine_withdrawal_class(&self, record: &ObjectRecord) -> Result<Class, StoreError> {
         let log = &self.reader.access.log;
         let has_expired = record.retain_until.is_some_and(|time| time <= log.now());
-        let without_case = if has_expired || log.leaving.is_requested() || superseded::is_hidden(&log.store, record)? {
+        let without_case = if has_expired || log.leaving.is_requested() || serving::is_hidden(&log.store, record)? {
             HIDDEN
         } else {
             Class::PersonalData

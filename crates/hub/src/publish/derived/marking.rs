@@ -14,6 +14,7 @@ use cresset_interop::matching::MATCHABLE_PURPOSE;
 use cresset_policy::MarkingClass;
 use cresset_protocol::ids::{ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::{CtiObject, UnitKind};
+use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use cresset_protocol::object::schema::Schema;
 use cresset_protocol::object::units::Units;
@@ -21,9 +22,10 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use crate::catalog::lineage::LineageSource;
-use crate::catalog::superseded::UnservedSuccessor;
 use crate::catalog::{Catalog, CurrentVersion, decode_strictest_marking};
 use crate::publish::class_index::ClassIndex;
+use crate::serving::{self, Cause};
+use crate::tables::Table;
 use crate::text::format_utc_time;
 
 /// Every version.
@@ -330,10 +332,16 @@ fn list_unreadable_versions(
     copies: &[ObjectRecord],
 ) -> Result<Vec<(ObjectVersion, MarkingClass)>, StoreError> {
     let mut unread = Vec::new();
-    if let Some(successor) = UnservedSuccessor::find_for_copy(&catalog.store, &base.object)?
-        && copies.iter().all(|copy| copy.object.version != successor.version)
-    {
-        unread.push((successor.version, MarkingClass::from(&successor.marking)));
+    for exclusion in serving::load_exclusions(&catalog.store, &source.uuid)? {
+        let Some(marking) = &exclusion.marking else { continue };
+        let version = exclusion.successor();
+        let is_unread = match exclusion.cause {
+            Cause::SuccessorDelivered => catalog.store.version_records(&source.uuid, version)?.is_empty(),
+            _ => copies.iter().all(|copy| copy.object.version != version),
+        };
+        if is_unread && exclusion.covers(&base.object) {
+            unread.push((version, MarkingClass::from(&Table::Exclusions.decode_cbor::<Marking>(marking)?)));
+        }
     }
 
     if let CurrentVersion::Withdrawn(current) = catalog.current_version(&source.uuid)?

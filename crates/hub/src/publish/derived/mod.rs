@@ -21,9 +21,10 @@ use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
 use super::{Derivation, InputError, InputErrorKind, PlannedPublish, PublishError, Publisher, ValidatedSources};
 use crate::catalog::lineage::{self, LineageSource};
-use crate::catalog::{Catalog, audiences, superseded};
+use crate::catalog::{Catalog, audiences};
 use crate::inputs::{DerivationInput, DerivationInputs, INPUTS_MAX};
 use crate::log::records::find_entry;
+use crate::serving;
 
 pub use marking::may_quote;
 pub(crate) use marking::{
@@ -186,9 +187,7 @@ fn resolve_input(
 
     // A superseded version is stored as withdrawn too, but may still be an input.
     let is_withdrawn = |record: &ObjectRecord| record.standing == ObjectStatus::Withdrawn;
-    if versions.last().is_some_and(is_withdrawn)
-        || (is_withdrawn(used) && !superseded::is_hidden(&service.store, used)?)
-    {
+    if versions.last().is_some_and(is_withdrawn) || (is_withdrawn(used) && !serving::is_hidden(&service.store, used)?) {
         return Err(input_error(input.uuid, InputErrorKind::Withdrawn));
     }
     Ok(LineageSource::from_record(used))

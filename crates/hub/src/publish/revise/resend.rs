@@ -17,12 +17,13 @@ use crate::order::{PublishParameters, add_recipients_of};
 use crate::publish::commit::execute::log_supersession_notices;
 use crate::publish::plan::suppressed;
 use crate::publish::supersede::notices::{HubsBehind, SupersessionPlan, choose_notice_version};
+use crate::publish::supersede::restriction::{Leaves, journal_superseded_scope};
 use crate::publish::versions::history::{VersionHolders, rebuild_stored_object};
 use crate::publish::{
     EarlierVersionHolders, ExecutionOutcome, PlannedPublish, PublishError, Publisher, execute_plans,
     plan_already_marked_object,
 };
-use crate::tables::{self, Table};
+use crate::tables::Table;
 
 /// Memory for versions that are released together. The one that exceeds it ends the batch.
 const BATCH_BYTES: u64 = 4 << 20;
@@ -227,9 +228,7 @@ fn schedule_supersession_leaves(
         *last = holders.version.max(*last);
     }
 
-    tables::commit(&service.store, [scope.build_decided_scope_row()])?;
-    service.superseding.notify_one();
-    Ok(())
+    journal_superseded_scope(service, scope, Leaves::Outstanding)
 }
 
 /// The objects that were refused for good. Fails if any is worth another attempt.

@@ -98,11 +98,20 @@ pub(in crate::publish) fn plan_supersession(
 fn needs_local_copy(planned: &PlannedPublish, newest: Option<&ObjectRecord>) -> bool {
     match newest {
         Some(copy) if copy.object.version == planned.plan.version => {
-            copy.is_content_lost() || has_new_terms(planned, copy)
+            copy.is_content_lost() || has_new_terms(planned, copy) || ends_embargo_for_absent_hub(planned, copy)
         }
         Some(copy) => copy.object.version < planned.plan.version,
         None => planned.store_unreleased,
     }
+}
+
+/// Whether an embargo has ended since a copy was stored, while a hub is blocked or suspended. What that hub is owed follows from
+/// the record of a release.
+fn ends_embargo_for_absent_hub(planned: &PlannedPublish, copy: &ObjectRecord) -> bool {
+    let table = &planned.plan.audit;
+    let has_ended =
+        planned.parsed.object.marking.not_before.is_some_and(|end| copy.stored < end && end <= table.situation.now);
+    has_ended && table.recipients.iter().any(|hub| hub.status == HubStatus::Suspended)
 }
 
 /// Whether a version that no hub has gets other readers or recipients. Only a new copy records that, and tells readers who poll.

@@ -32,7 +32,7 @@ use crate::publish::derived::find_missing_restriction;
 use crate::publish::versions::narrowing::{group_released_classes_by_hub, hash_unit_identity};
 use crate::publish::{PlannedPublish, Publisher};
 use crate::review::Cause;
-use crate::tables;
+use crate::serving::{self, Update};
 
 /// The most views that are superseded in the append of their successor. A feed may have more; the older ones follow at once.
 const VIEWS_WITH_VERSION_MAX: usize = 512;
@@ -569,12 +569,16 @@ pub(crate) fn retry_journaling(service: &Publisher) -> Result<(), StoreError> {
 
 /// The state of the leaves that a decision needs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Leaves {
+pub(in crate::publish) enum Leaves {
     Signed,
     Outstanding,
 }
 
-fn journal_superseded_scope(service: &Publisher, mut scope: SupersededScope, leaves: Leaves) -> Result<(), StoreError> {
+pub(in crate::publish) fn journal_superseded_scope(
+    service: &Publisher,
+    mut scope: SupersededScope,
+    leaves: Leaves,
+) -> Result<(), StoreError> {
     let store = &service.store;
     let earlier = SupersededScope::load_decided(store, &scope.uuid)?;
     if let Some(earlier) = &earlier {
@@ -583,11 +587,15 @@ fn journal_superseded_scope(service: &Publisher, mut scope: SupersededScope, lea
 
     let is_finished =
         leaves == Leaves::Signed && earlier == SupersededScope::load_logged(store, &service.log.id, &scope.uuid)?;
+    let mut update = Update::default();
+    service.serving.exclude_own(scope.uuid, scope.here, serving::Cause::Superseded, &mut update);
+    update.rows.push(scope.build_decided_scope_row());
     if is_finished {
-        return tables::commit(store, [scope.build_decided_scope_row(), scope.build_logged_scope_row(&service.log.id)]);
+        update.rows.push(scope.build_logged_scope_row(&service.log.id));
+        return service.serving.apply(update);
     }
 
-    tables::commit(store, [scope.build_decided_scope_row()])?;
+    service.serving.apply(update)?;
     service.superseding.notify_one();
     Ok(())
 }

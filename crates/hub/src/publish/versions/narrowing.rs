@@ -13,14 +13,15 @@ use cresset_protocol::object::units::Units;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectStatus};
 
+use crate::catalog::Catalog;
 use crate::catalog::ownership::{Recipients, load_own_versions, load_recipients};
 use crate::catalog::views::reorder_container_first;
-use crate::catalog::{Catalog, superseded};
 use crate::membership::MembershipSnapshot;
 use crate::publish::class_index::ClassIndex;
 use crate::publish::derived::{RaisedParts, dependents, find_missing_restriction, load_container_class};
 use crate::publish::response::{AffectedObject, RepublishEffect};
 use crate::publish::{PlannedPublish, Publisher};
+use crate::serving;
 
 /// The local copies before `version` that other hubs may still hold, oldest first.
 pub(crate) fn find_earlier_versions(
@@ -30,7 +31,7 @@ pub(crate) fn find_earlier_versions(
 ) -> Result<Vec<ObjectRecord>, StoreError> {
     let mut earlier = Vec::new();
     for record in load_own_versions(catalog, uuid)?.into_iter().filter(|record| record.object.version < version) {
-        if record.standing == ObjectStatus::Own || superseded::is_hidden(&catalog.store, &record)? {
+        if record.standing == ObjectStatus::Own || serving::is_hidden(&catalog.store, &record)? {
             earlier.push(record);
         }
     }

@@ -208,7 +208,7 @@ async fn a_lost_withdrawal_of_a_direct_view_waits_for_its_opening() {
         withdraw(hub, 1, Class::Error);
     };
     let (hub, _) = lose_disk_after(hub, unseen).await;
-    block_in_place(|| hub.services.withdrawals.complete_waiting_requests()).unwrap();
+    block_in_place(|| hub.services.withdrawals.log_missing_withdrawals()).unwrap();
     replicate(&hub.services, &peer);
     assert!(is_served(&peer, 1));
 
@@ -306,7 +306,8 @@ async fn no_receipt_denies_a_copy_that_is_served() {
     replicate(&hub.services, &peer);
     assert_eq!(receipt(&hub.services, &peer, 1), Receipt::Revoked);
 
-    peer.store.objects.set_status(&copy.object, ObjectStatus::Admitted).unwrap();
+    let standings = vec![(copy.object, ObjectStatus::Admitted)];
+    peer.store.update(cresset_provenance::withdrawal::WithdrawalBatch { standings, ..Default::default() }).unwrap();
     work(&peer);
     assert_eq!(receipt(&hub.services, &peer, 1), Receipt::Unaware);
 }

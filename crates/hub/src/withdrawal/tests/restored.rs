@@ -188,7 +188,7 @@ async fn changes_after_the_last_backup_survive_the_loss_of_the_fence_directory()
     let backups = back_up_with_journal(&hub);
     let log = &hub.services.log;
     let order = OperatorDecision { uid: 1, at: log.now(), reason: "a test".to_owned() };
-    log.membership.update_restrictions(log.now(), |orders| orders.block(HubId([7; 16]), Vec::new(), order)).unwrap();
+    log.membership.update_restrictions(log.now(), |orders| orders.block(HubId([7; 16]), order)).unwrap();
     guard(&hub.services, "resolver.example");
     hub.services.publisher.suppressions().suppress_value("Kim Sample", true).unwrap();
 

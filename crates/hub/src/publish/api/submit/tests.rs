@@ -39,7 +39,7 @@ async fn what_a_second_plan_releases_can_be_taken_back_as_well() {
     let lu = hub.membership.snapshot().roster.find("LU").unwrap().id;
     let now = hub.log.now();
     let order = OperatorDecision { uid: 1_001, at: now, reason: "odd requests".into() };
-    hub.membership.update_restrictions(now, |restrictions| restrictions.block(lu, Vec::new(), order)).unwrap();
+    hub.membership.update_restrictions(now, |restrictions| restrictions.block(lu, order)).unwrap();
     let draft = DocumentPlans::plan_request(hub, &request).unwrap();
     assert!(draft.plans[0].quality.is_empty() && !draft.plans[0].plan.releases_nothing());
     assert!(hub.membership.update_restrictions(now, |restrictions| restrictions.unblock(&lu)).unwrap());

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::{TestGateway, TestPermission};
-use cresset_hub::access::record_admission;
 use cresset_hub::startup::breach_fixture::BreachedHub;
 use cresset_hub::subject::{RemainderAction, SubjectEraseRequest};
+use cresset_hub::tables::Table;
 use cresset_hub::text::format_utc_time;
-use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
 
 use super::hub::{Hub, LONG_AGO, event, uuid};
@@ -221,7 +220,7 @@ async fn a_reviewed_event_has_the_time_of_its_admission() {
     hub.publish(&event(1, LONG_AGO, 0..1)).await;
     hub.0.hub.pass(600);
     let admitted = hub.0.context.hub.now();
-    record_admission(&hub.0.hub.services.store, &ObjectUuid::parse_hyphenated(&uuid(1)).unwrap(), admitted).unwrap();
+    Table::Admissions.open(&hub.0.hub.services.store).set_number(uuid(1), admitted.0).unwrap();
 
     hub.0.hub.pass(600);
     assert_eq!(Clients::new(&hub).poll(&hub).await.map(|results| timestamp(&results[0])), [admitted.0; 2]);
