@@ -351,7 +351,12 @@ impl Withdrawals {
         build_leaves: impl Fn() -> Result<Vec<NewLeaf>, ServiceError>,
     ) -> Result<LogOutcome, ServiceError> {
         for _ in 0..TRIES_WHILE_BUSY {
-            match self.log.writer.append_and_wait(build_leaves()?, Lane::Urgent) {
+            let leaves = build_leaves()?;
+            if leaves.is_empty() {
+                return Ok(LogOutcome::NothingNew);
+            }
+
+            match self.log.writer.append_and_wait(leaves, Lane::Urgent) {
                 AppendResponse::Signed { .. } | AppendResponse::Repeated { first: Some(_) } => {
                     return Ok(LogOutcome::Signed);
                 }

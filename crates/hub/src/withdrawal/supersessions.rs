@@ -211,9 +211,7 @@ impl Withdrawals {
     fn log_superseded_views(&self, scope: &SupersededScope) -> Result<bool, ServiceError> {
         let views = find_views_to_supersede(&self.publisher, scope)?;
         for views in views.chunks(LEAVES_PER_APPEND) {
-            if !build_supersession_leaves(&self.publisher, views)?.is_empty() {
-                self.append_urgent_leaves(|| Ok(build_supersession_leaves(&self.publisher, views)?))?;
-            }
+            self.append_urgent_leaves(|| Ok(build_supersession_leaves(&self.publisher, views)?))?;
         }
 
         // A queued leaf can still be taken back, together with its version.
