@@ -16,7 +16,9 @@ use crate::error::{Result, StoreError};
 use crate::keys::Keys;
 use crate::schema::{Cf, Key};
 
-type Observer = Box<dyn Fn(&str) + Send + Sync>;
+/// A cursor with its new value, or with `None` to delete it.
+type Change = (String, Option<Vec<u8>>);
+type Observer = Box<dyn Fn(&[Change]) + Send + Sync>;
 
 /// A key-value store for small named values. Those under `private/` are encrypted.
 pub struct Cursors {
@@ -26,27 +28,26 @@ pub struct Cursors {
 }
 
 impl Cursors {
-    /// Calls `observer` with the name of each value that a caller sets or removes, after the commit and before that caller returns. It
-    /// may use the store. Only the first observer counts.
-    pub fn on_change(&self, observer: impl Fn(&str) + Send + Sync + 'static) {
+    /// Calls `observer` with the changes of each commit, before their caller returns. It may use the store. Only the first
+    /// observer counts.
+    pub fn on_change(&self, observer: impl Fn(&[Change]) + Send + Sync + 'static) {
         self.observer.get_or_init(|| Box::new(observer));
     }
 
-    pub(crate) fn notify_observer(&self, name: &str) {
+    pub(crate) fn notify_observer(&self, changes: &[Change]) {
         if let Some(observer) = self.observer.get() {
-            observer(name);
+            observer(changes);
         }
     }
 
     /// Sets a cursor. Not synced, because the work it tracks is repeatable. Values under `private/` are encrypted.
     pub fn set_cursor(&self, name: &str, value: &[u8]) -> Result<()> {
-        let value = self.keys.encrypt_row_if_private(Cf::Cursor, name, value)?;
-        self.db.write_unsynced(|batch| batch.put(Cf::Cursor, name, value)).inspect(|()| self.notify_observer(name))
+        self.change_cursors_unsynced(vec![(name.to_owned(), Some(value.to_vec()))])
     }
 
     /// Deletes a cursor. Not synced.
     pub fn remove_cursor(&self, name: &str) -> Result<()> {
-        self.db.write_unsynced(|batch| batch.delete(Cf::Cursor, name)).inspect(|()| self.notify_observer(name))
+        self.change_cursors_unsynced(vec![(name.to_owned(), None)])
     }
 
     /// Reads a cursor.
@@ -86,30 +87,30 @@ impl Cursors {
     }
 
     /// Sets cursors, and removes those without a value, in one synced batch.
-    pub fn change_cursors(&self, changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>) -> Result<()> {
+    pub fn change_cursors(&self, changes: impl IntoIterator<Item = Change>) -> Result<()> {
         self.commit_changes(changes, |batch| batch.commit())
     }
 
     /// Like [`Self::change_cursors`], but not synced.
-    pub fn change_cursors_unsynced(&self, changes: Vec<(String, Option<Vec<u8>>)>) -> Result<()> {
+    pub fn change_cursors_unsynced(&self, changes: Vec<Change>) -> Result<()> {
         self.commit_changes(changes, |batch| batch.commit_unsynced())
     }
 
     fn commit_changes(
         &self,
-        changes: impl IntoIterator<Item = (String, Option<Vec<u8>>)>,
+        changes: impl IntoIterator<Item = Change>,
         commit: fn(Batch<'_>) -> Result<()>,
     ) -> Result<()> {
         let mut batch = self.db.new_batch();
         let changes = Vec::from_iter(changes);
         self.put_changes(&mut batch, &changes)?;
         commit(batch)?;
-        changes.iter().for_each(|(name, _)| self.notify_observer(name));
+        self.notify_observer(&changes);
         Ok(())
     }
 
     /// Writes each cursor that has a value, and deletes the others.
-    pub(crate) fn put_changes(&self, batch: &mut Batch<'_>, changes: &[(String, Option<Vec<u8>>)]) -> Result<()> {
+    pub(crate) fn put_changes(&self, batch: &mut Batch<'_>, changes: &[Change]) -> Result<()> {
         for (name, value) in changes {
             match value {
                 Some(value) => batch.put(Cf::Cursor, name, self.keys.encrypt_row_if_private(Cf::Cursor, name, value)?),

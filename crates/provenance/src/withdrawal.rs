@@ -53,9 +53,7 @@ impl Store {
 
         // An observer may use the store, so the lock is released first.
         drop(commit);
-        for (name, _) in &update.cursors {
-            self.cursors.notify_observer(name);
-        }
+        self.cursors.notify_observer(&update.cursors);
 
         if erased.len() <= COMPACTED_AT_ONCE_MAX {
             for key in erased {

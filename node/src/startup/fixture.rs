@@ -5,7 +5,7 @@ use std::ops::Deref;
 use cresset_csaf::ProviderConfig;
 use cresset_gateway::config::GatewayConfig;
 use cresset_hub::config::HubConfig;
-use cresset_hub::startup::fixture::{TestConsortium, until_signed};
+use cresset_hub::startup::fixture::{TestConsortium, back_up_database, restore_database, until_signed};
 
 use super::Node;
 use crate::config::{Config, ControlApiConfig, MetricsConfig};
@@ -27,7 +27,28 @@ impl TestNode {
         Self::run(self.consortium).await
     }
 
+    pub(crate) fn back_up(&self) {
+        back_up_database(&self.node.services.log, &self.config);
+    }
+
+    pub(crate) async fn restore(self) -> Self {
+        self.node.stop().await;
+        restore_database(&self.consortium.config);
+
+        // No peer can confirm the log.
+        let restored = Self::run_unsigned(self.consortium).await;
+        restored.node.services.log.writer.override_gate();
+        until_signed(&restored.node.services.log).await;
+        restored
+    }
+
     async fn run(consortium: TestConsortium) -> Self {
+        let started = Self::run_unsigned(consortium).await;
+        until_signed(&started.node.services.log).await;
+        started
+    }
+
+    async fn run_unsigned(consortium: TestConsortium) -> Self {
         let api = ControlApiConfig::default();
         let metrics = MetricsConfig::default();
         let national = GatewayConfig::default();
@@ -66,7 +87,6 @@ impl TestNode {
         )
         .await
         .unwrap();
-        until_signed(&node.services.log).await;
         Self { node, node_config: config, consortium }
     }
 }

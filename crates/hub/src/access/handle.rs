@@ -37,7 +37,7 @@ pub struct ObjectHandle {
     pub units: u64,
     /// Whether its owner withdrew it.
     pub is_withdrawn: bool,
-    /// The stored record; `None` for a draft.
+    /// The stored record; `None` for a draft or a lost version.
     pub(super) record: Option<Arc<ObjectRecord>>,
 }
 
@@ -75,8 +75,13 @@ impl ObjectHandle {
         Some(self.record.as_deref().filter(|record| is_locally_redacted_copy(record))?.data_key?.0)
     }
 
-    pub(super) fn is_draft(&self) -> bool {
-        self.record.is_none()
+    /// Whether a client was given this version, and a restore has taken it from the hub. It counts as withdrawn until it is back.
+    pub const fn is_lost(&self) -> bool {
+        self.record.is_none() && self.is_withdrawn
+    }
+
+    pub(super) const fn is_draft(&self) -> bool {
+        self.record.is_none() && !self.is_withdrawn
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use cresset_interop::in_seconds;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
 use cresset_protocol::{codec, domain};
@@ -85,6 +86,31 @@ impl Reader<'_> {
             catalog.version_history(id)?
         };
         Ok(records.into_iter().filter(|record| self.covers_format(record)).map(ObjectHandle::from).collect())
+    }
+
+    /// [`Self::list_version_handles`], and a [lost](ObjectHandle::is_lost) one for each `given` version that the hub lacks.
+    pub fn list_versions_with_lost(
+        &self,
+        id: &ObjectUuid,
+        given: &[ObjectVersion],
+    ) -> Result<Vec<ObjectHandle>, StoreError> {
+        let mut versions = self.list_version_handles(id)?;
+        let mut lost = given.to_vec();
+        lost.retain(|version| versions.binary_search_by_key(version, |handle| handle.object.version).is_err());
+        if lost.is_empty() {
+            return Ok(versions);
+        }
+
+        // This reader leaves out other formats, and perhaps what is in quarantine.
+        let stored = self.access.log.store.catalog.unfiltered_version_history(id)?;
+        lost.retain(|version| stored.iter().all(|record| record.object.version != *version));
+
+        for version in lost {
+            let handle = self.access.draft_handle(*id, version, 0, UnixSeconds(in_seconds(version.0)));
+            versions.push(ObjectHandle { is_withdrawn: true, ..handle });
+        }
+        versions.sort_by_key(|handle| handle.object.version);
+        Ok(versions)
     }
 
     /// Whether a version counts as withdrawn only because it is superseded. A destroyed version costs no read.

@@ -1,6 +1,8 @@
 //! A whole node for tests, with real files, a file key store, a roster of three hubs, and a manual clock.
 
+use std::fs;
 use std::ops::Deref;
+use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -215,6 +217,20 @@ impl TestHub {
         Self { services: start_unsigned(&consortium.config, &consortium, formats).await, consortium }
     }
 
+    pub fn back_up(&self) {
+        back_up_database(&self.services.log, &self.config);
+    }
+
+    /// Restarts the hub on that backup. `damage` gets the fence directory.
+    pub async fn restore(self, damage: impl FnOnce(&Path)) -> Self {
+        let config = self.config.clone();
+        self.restart_after(|| {
+            restore_database(&config);
+            damage(&config.fence_dir());
+        })
+        .await
+    }
+
     /// Accepts a roster file, as if a peer had sent it.
     pub fn adopt_roster(&self, file: &[u8]) -> Result<bool, MembershipError> {
         let log = &self.services.log;
@@ -298,6 +314,21 @@ pub fn replicate_since(from: &HubServices, to: &HubServices, first: u64) -> Vec<
     dispositions
 }
 
+pub fn back_up_database(log: &LocalLog, config: &HubConfig) {
+    log.store.snapshot_to(&config.data_dir.join("backup")).unwrap();
+}
+
+/// Also resets the fence, as if nothing had been signed since the backup, so that the hub starts without a peer.
+pub fn restore_database(config: &HubConfig) {
+    fs::remove_dir_all(config.database_dir()).unwrap();
+    fs::rename(config.data_dir.join("backup"), config.database_dir()).unwrap();
+
+    let paths = fs::read_dir(config.fence_dir()).unwrap().map(|entry| entry.unwrap().path());
+    for fence in paths.filter(|path| path.extension().is_some_and(|extension| extension == "fence")) {
+        fs::remove_file(fence).unwrap();
+    }
+}
+
 /// Waits until the log has its first signature and accepts leaves.
 pub async fn until_signed(log: &LocalLog) {
     let begins = async {
@@ -308,7 +339,7 @@ pub async fn until_signed(log: &LocalLog) {
     tokio::time::timeout(Duration::from_secs(30), begins).await.expect("the log was not signed in time");
 }
 
-fn config(directory: &std::path::Path, country: &str) -> HubConfig {
+fn config(directory: &Path, country: &str) -> HubConfig {
     let keys = KeyStoreConfig::File(FileConfig { directory: directory.join(format!("{country}-keys")) });
     let mut config = HubConfig::new(directory.join(country), keys);
     config.network.listen.clear();
@@ -318,13 +349,7 @@ fn config(directory: &std::path::Path, country: &str) -> HubConfig {
 }
 
 /// Creates a hub's files and certificate.
-fn enrol(
-    own: &HubConfig,
-    directory: &std::path::Path,
-    country: &str,
-    founding: &RosterBody,
-    authority: &Consortium,
-) -> HubEntry {
+fn enrol(own: &HubConfig, directory: &Path, country: &str, founding: &RosterBody, authority: &Consortium) -> HubEntry {
     let config = if country == "AT" { own.clone() } else { config(directory, country) };
     let data_dir = DataDir::new(&config);
     data_dir.create_directories().unwrap();

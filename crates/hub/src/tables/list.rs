@@ -7,7 +7,7 @@ use cresset_provenance::restored::OWN_LOG_LOST;
 
 use self::Location::{Elsewhere, Feature, Hub, Local, Queue};
 use self::PersonalData::{Absent, ErasedByFeature, NotSearched, OnlyIds, PartOf, RowsDeleted, RowsReported};
-use self::Restore::{Expendable, Journaled, Lost, Rebuilt, Redone, RolledBack};
+use self::Restore::{Expendable, InClientRecord, Journaled, Lost, Rebuilt, Redone, RolledBack};
 
 /// Where a table is, and how the hub treats it.
 #[derive(Clone, Copy, Debug)]
@@ -61,6 +61,8 @@ pub enum Restore {
     /// The journal writes them back. Each change costs two more syncs, also in each backup directory, so this is for people's
     /// decisions and not for bulk data.
     Journaled,
+    /// They say what clients were given, and the client record writes them back. So they can name versions that the hub lacks.
+    InClientRecord,
     /// They are derived again from this source.
     Rebuilt(&'static str),
     /// They record progress. They are rolled back with the work, which is then done again.
@@ -128,7 +130,8 @@ tables! {
     ClientCopies as "what polling clients were served":
         Feature("private/endings/"),
         Absent("holds only ids, types, labels and times; an id that its producer derived from a value outlives an erasure for a while"),
-        RolledBack("a client that polled after the backup may miss endings, and should replace its copy by a full read");
+        InClientRecord;
+    ClientRecordPosition: Hub("client-record/position"), OnlyIds, Redone;
     ConsoleDrafts as "drafts and pasted lists in the console":
         Feature("private/console-drafts/"), ErasedByFeature, Expendable;
     ConsoleLinks: Feature("private/console-links/"), Absent("holds only a key"), Expendable;
@@ -166,7 +169,7 @@ tables! {
     MatchingReceived: Feature("private/matching/received/"), PartOf(Table::MatchingRecords), Journaled;
     MatchingUsage: Feature("private/matching/usage/"), PartOf(Table::MatchingRecords), Journaled;
     MatchingSecrets as "values asked in private matching": Queue("matching"), ErasedByFeature, Expendable;
-    MispArrivals: Feature("private/misp-arrivals/"), OnlyIds, Rebuilt("the change feed");
+    MispArrivals: Feature("private/misp-arrivals/"), OnlyIds, InClientRecord;
     MispConnectors as "the state of MISP connectors":
         Feature("misp/"), ErasedByFeature, Rebuilt("the next synchronisation");
     MispConnectorDetails: Feature("private/misp/"), PartOf(Table::MispConnectors), Expendable;
@@ -175,12 +178,10 @@ tables! {
     MispIds: Elsewhere, OnlyIds, Rebuilt("the UUIDs");
     MispLocalTags as "local MISP tags":
         Elsewhere, ErasedByFeature, RolledBack("repeat the tag changes made since the backup");
-    MispOutlines: Feature("outlines/"), OnlyIds, Expendable;
-    MispPulls as "pulls of MISP servers":
-        Feature("pulled/"),
-        OnlyIds,
-        RolledBack("`cresset subject find` omits servers that pulled an event after the backup");
-    MispTimestamps: Feature("served/"), OnlyIds, Expendable;
+    MispOutlines: Feature("outlines/"), OnlyIds, InClientRecord;
+    MispPulls as "pulls of MISP servers": Feature("pulled/"), OnlyIds, InClientRecord;
+    MispPushes: Feature("pushed/"), OnlyIds, InClientRecord;
+    MispTimestamps: Feature("served/"), OnlyIds, InClientRecord;
     Notifications as "notifications":
         Feature("notify/"),
         RowsReported("the value is the recipient of a queued message, and is deleted after delivery"),
@@ -199,7 +200,8 @@ tables! {
         Feature("private/saved-searches/"),
         ErasedByFeature,
         RolledBack("people must repeat the changes that they made since the backup");
-    SiemLedgers: Feature("siem/"), Absent("holds only UUIDs, counts, positions and the configured account"), Redone;
+    SiemLedgers:
+        Feature("siem/"), Absent("holds only UUIDs, counts, positions and the configured account"), InClientRecord;
     Subscriptions as "subscriptions changed in the console":
         Feature("private/subscriptions/"), ErasedByFeature, Journaled;
     TaxiiContents: Feature("private/taxii/contents/"), OnlyIds, Expendable;

@@ -11,11 +11,14 @@ use std::sync::LazyLock;
 pub use list::{Declaration, Location, PersonalData, Restore, Table};
 pub use rows::{RowChange, TableRows, commit, commit_unsynced, leaf_name};
 
-/// The prefixes of the rows that the journal covers. Collected once, because every write is compared with them.
-pub(crate) static JOURNALED_PREFIXES: LazyLock<Vec<&str>> = LazyLock::new(|| {
-    let journaled = Table::ALL.iter().filter(|table| table.declaration().restore == Restore::Journaled);
-    journaled.filter_map(|table| table.row_prefix()).collect()
-});
+// Collected once, because every write is compared with them.
+pub(crate) static JOURNALED_PREFIXES: LazyLock<Vec<&str>> = LazyLock::new(|| collect_prefixes(Restore::Journaled));
+pub(crate) static CLIENT_PREFIXES: LazyLock<Vec<&str>> = LazyLock::new(|| collect_prefixes(Restore::InClientRecord));
+
+fn collect_prefixes(restore: Restore) -> Vec<&'static str> {
+    let tables = Table::ALL.iter().filter(|table| table.declaration().restore == restore);
+    tables.filter_map(|table| table.row_prefix()).collect()
+}
 
 /// What an operator has to check after a restore, one line for each table.
 pub fn restore_notes() -> Vec<String> {

@@ -18,7 +18,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::publish::response::PublishResponse;
 use cresset_hub::startup::HubServices;
-use cresset_hub::startup::fixture::{TestHub, replicate};
+use cresset_hub::startup::fixture::{TestHub, replicate, until_signed};
 use cresset_interop::Formats;
 use cresset_interop::assets::read_file;
 use parking_lot::Mutex;
@@ -116,6 +116,16 @@ impl TestGateway {
         let Self { context, router, gateways, hub, .. } = self;
         drop((context, router, gateways));
         Self::of(hub.restart().await)
+    }
+
+    /// Like [`Self::restart`], on the database of [`TestHub::back_up`].
+    pub async fn restore(self) -> Self {
+        let Self { context, router, gateways, hub, .. } = self;
+        drop((context, router, gateways));
+        let hub = hub.restore(|_| ()).await;
+        hub.services.log.writer.override_gate();
+        until_signed(&hub.services.log).await;
+        Self::of(hub)
     }
 
     fn of(hub: TestHub) -> Self {

@@ -158,6 +158,17 @@ type Shard = BTreeMap<ObjectUuid, SyncEntry>;
 pub struct SyncRows {
     entries: TableRows,
     details: TableRows,
+    /// A copy of each entry of an event that the server may have from this hub. Unlike the shards, no restore undoes it.
+    pushed: TableRows,
+}
+
+impl SyncRows {
+    fn record_push(&self, event: &ObjectUuid, before: Option<&SyncEntry>, after: &SyncEntry) -> Result<(), StoreError> {
+        if after.may_have_reached_server() {
+            return self.pushed.set_cbor(event, &(event, SyncEntry { detail: String::new(), ..*after }));
+        }
+        if before.is_some_and(SyncEntry::may_have_reached_server) { self.pushed.remove(event) } else { Ok(()) }
+    }
 }
 
 /// The sync state of one connector.
@@ -180,7 +191,11 @@ impl SyncState {
     /// Where the state of the connector with this id is stored.
     pub fn open_connector_store(storage: &GatewayStorage, id: &str) -> SyncRows {
         let open = |table| storage.open(table).with_prefix(id);
-        SyncRows { entries: open(Table::MispConnectors), details: open(Table::MispConnectorDetails) }
+        SyncRows {
+            entries: open(Table::MispConnectors),
+            details: open(Table::MispConnectorDetails),
+            pushed: open(Table::MispPushes).with_prefix('/'),
+        }
     }
 
     /// Loads the record of which events have been synchronised with a MISP server, so that syncing resumes after a
@@ -199,6 +214,12 @@ impl SyncState {
                 unencrypted_shards.insert(number);
             }
             shards.push(shard);
+        }
+
+        for (event, pushed) in stored.pushed.list_cbor::<(ObjectUuid, SyncEntry)>("")? {
+            let Some(shard) = shards.get_mut(shard_index(&event)) else { continue };
+            let entry = shard.entry(event).or_default();
+            *entry = SyncEntry { detail: std::mem::take(&mut entry.detail), ..pushed };
         }
 
         let state = Self {
@@ -250,6 +271,7 @@ impl SyncState {
             entry.marks = entry.marks.or_else(|| {
                 shard.get(&event).map(SyncEntry::progress).filter(|marks| *marks != SyncProgress::default())
             });
+            self.stored.record_push(&event, shard.get(&event), &entry)?;
             shard.insert(event, entry);
             touched.insert(number);
             self.changed.insert(event);
@@ -266,7 +288,9 @@ impl SyncState {
             let number = shard_index(&event);
             let entry = self.shards.get_mut(number).and_then(|shard| shard.get_mut(&event));
             if let Some(entry) = entry.filter(|entry| entry.marks != Some(marks)) {
-                entry.marks = Some(marks);
+                let changed = SyncEntry { marks: Some(marks), ..entry.clone() };
+                self.stored.record_push(&event, Some(entry), &changed)?;
+                *entry = changed;
                 touched.insert(number);
             }
         }
@@ -286,6 +310,10 @@ impl SyncState {
 
     /// One event without its details, and without loading the other shards.
     pub(super) fn load_entry(stored: &SyncRows, event: &ObjectUuid) -> Result<Option<SyncEntry>, StoreError> {
+        if let Some((_, pushed)) = stored.pushed.get_cbor::<(ObjectUuid, SyncEntry)>(event)? {
+            return Ok(Some(pushed));
+        }
+
         let shard = stored.entries.get(shard_name(shard_index(event)))?.unwrap_or_default();
         let entries: Vec<(ObjectUuid, SyncEntry)> = codec::decode(&shard, SHARD_BYTES_MAX).unwrap_or_default();
         Ok(entries.into_iter().find(|(uuid, _)| uuid == event).map(|(_, entry)| entry))

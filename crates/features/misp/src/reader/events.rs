@@ -30,6 +30,7 @@ use crate::result_keys::SearchCache;
 /// The shared state from which [`EventReader`]s are created.
 pub struct MispEventService {
     pub(crate) hub: HubInfo,
+    pub(super) started: UnixSeconds,
     pub(crate) access: Arc<AccessService>,
     pub(super) sightings: Arc<SightingService>,
     pub(super) benign: Arc<BenignValueService>,
@@ -80,6 +81,7 @@ impl MispEventService {
     pub(crate) fn new(context: &GatewayContext, contributions: Arc<Contributions>, local_tags: LocalTags) -> Self {
         let GatewayContext { hub, access, sightings, accounts, storage, withdrawals, .. } = context.clone();
         Self {
+            started: hub.now(),
             hub,
             access,
             sightings,

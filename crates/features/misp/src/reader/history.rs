@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use cresset_hub::access::{AccountId, ObjectHandle, ReadGrant, Visibility};
 use cresset_interop::in_seconds;
-use cresset_interop::misp::served::{EventName, ServedEvent, ServerContext};
+use cresset_interop::misp::served::{EventName, ServedEvent, ServerContext, portable_uuid};
 use cresset_misp_events::{EventHistory, EventOutline, ForServer, Placeholders, ServedSighting};
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
@@ -149,7 +149,7 @@ impl EventReader<'_> {
     fn authorise_pull(&self, name: EventName) -> Result<Option<PullRequest>, StoreError> {
         let Some(uuid) = self.resolve_pulled_event(name)? else { return Ok(None) };
         let mut superseded = self.list_versions_for_server(&uuid)?;
-        let Some(newest) = superseded.last().cloned() else { return Ok(None) };
+        let Some(newest) = superseded.last().cloned() else { return self.authorise_pull_of_lost_event(&uuid) };
         let fetched = self.load_fetched_versions(&uuid)?;
 
         // Without a grant the server gets an empty placeholder, but only if it could see the event before.
@@ -165,6 +165,13 @@ impl EventReader<'_> {
 
         superseded.retain(|handle| handle.object != newest.object);
         Ok(Some(PullRequest { uuid, newest, superseded, fetched, grant }))
+    }
+
+    /// A server may know an event by another UUID than the hub's, and the store cannot resolve that of a lost event.
+    fn authorise_pull_of_lost_event(&self, uuid: &ObjectUuid) -> Result<Option<PullRequest>, StoreError> {
+        let mut retired = self.find_fetched_events_with_tombstone()?.into_iter();
+        let lost = retired.find(|event| event != uuid && portable_uuid(event) == *uuid);
+        lost.map_or(Ok(None), |event| self.authorise_pull(EventName::Uuid(event)))
     }
 
     /// Loads the event, and replays its earlier versions to find the elements that the server must delete.
@@ -380,20 +387,23 @@ impl EventReader<'_> {
 
     /// Whether the account can see a version before this one.
     pub(crate) fn can_see_earlier_version(&self, newest: &ObjectHandle) -> Result<bool, StoreError> {
+        let event = &newest.object.uuid;
+        let fetched = self.load_fetched_versions(event)?;
+
         // A version in quarantine may have been visible although the one in its place is not.
-        if self.objects.is_newest_version_quarantined(&newest.object.uuid)? && self.has_fetched(&newest.object.uuid)? {
+        if !fetched.is_empty() && self.objects.is_newest_version_quarantined(event)? {
             return Ok(true);
         }
         if has_non_misp_format(newest) {
-            let fetched = self.load_fetched_versions(&newest.object.uuid)?;
             return Ok(fetched.iter().any(|version| *version < newest.object.version));
         }
 
-        let mut versions = self.objects.list_version_handles(&newest.object.uuid)?;
-        versions.retain(|handle| handle.object.version < newest.object.version);
+        let mut versions = self.objects.list_versions_with_lost(event, &fetched)?;
+        versions.retain(|handle| handle.object.version < newest.object.version || handle.is_lost());
         for handle in limit_to_replay_budget(&versions).iter().rev() {
             // Visibility cannot be evaluated for an erased version, so use the fetch record.
-            if self.objects.decide_grant_uncached(handle)?.is_some() || self.was_fetched_before_withdrawal(handle)? {
+            let was_given = handle.is_withdrawn && fetched.contains(&handle.object.version);
+            if was_given || self.objects.decide_grant_uncached(handle)?.is_some() {
                 return Ok(true);
             }
         }

@@ -279,15 +279,12 @@ impl EventReader<'_> {
 
     /// An event's versions in the order in which the account's server must see them. The last is the one to serve.
     ///
-    /// Versions in quarantine that the server has fetched come before the one that takes their place, so that their
-    /// elements are deleted. If none takes their place, the event looks withdrawn.
+    /// Versions that the server has fetched, and that are lost or in quarantine, come before the one that takes their place, so
+    /// that their elements are deleted. If none takes their place, the event looks withdrawn.
     pub(super) fn list_versions_for_server(&self, event: &ObjectUuid) -> Result<Vec<ObjectHandle>, StoreError> {
-        if self.events.hub.membership().quarantines.is_empty() {
-            return self.objects.list_version_handles(event);
-        }
-
-        let mut versions = self.objects.ignoring_quarantine().list_version_handles(event)?;
-        if !versions.last().is_some_and(|newest| self.objects.is_quarantined(newest)) {
+        let fetched = self.load_fetched_versions(event)?;
+        let mut versions = self.objects.ignoring_quarantine().list_versions_with_lost(event, &fetched)?;
+        if !versions.last().is_some_and(|newest| newest.is_lost() || self.objects.is_quarantined(newest)) {
             return Ok(versions);
         }
 
@@ -298,7 +295,6 @@ impl EventReader<'_> {
             return Ok(versions);
         };
 
-        let fetched = self.load_fetched_versions(event)?;
         versions.retain(|handle| {
             let version = handle.object.version;
             handle.object != fallback.object && (version < fallback.object.version || fetched.contains(&version))

@@ -15,6 +15,9 @@ use super::published::has_non_misp_format;
 use super::{EventReader, EventView, ListingScope};
 use crate::contributions::ContributionError;
 
+/// How long after a start a pushed event that a restore has lost may take to come back. Emptying it alerts the server's users.
+const LOST_EVENT_WAIT_S: u64 = 120;
+
 /// Digests that detect changes in an account's view of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EventFingerprint {
@@ -173,10 +176,13 @@ impl EventReader<'_> {
     /// often published again, so it counts as temporarily unavailable.
     pub(crate) fn classify_unavailability(&self, event: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
         let reason = self.objects.find_unavailability_reason(event)?;
-        if let (None, Some(handle)) = (reason, self.current_handle(event)?) {
-            // Policy shows it, but it has no indicator left, or its format is not served any more.
-            let is_hidden = matches!(self.decide_visibility(&handle)?, Visibility::Hidden);
-            return Ok(is_hidden.then_some(Unavailability::Temporarily));
+        if reason.is_none() {
+            let is_gone = match self.current_handle(event)? {
+                // Policy shows it, but it has no indicator left, or its format is not served any more.
+                Some(handle) => matches!(self.decide_visibility(&handle)?, Visibility::Hidden),
+                None => self.now().0 >= self.events.started.0.saturating_add(LOST_EVENT_WAIT_S),
+            };
+            return Ok(is_gone.then_some(Unavailability::Temporarily));
         }
 
         if reason == Some(Unavailability::Permanently) && self.may_be_republished(event)? {
@@ -203,9 +209,7 @@ impl EventReader<'_> {
         let UnitHistory { units, tags, has_gaps } = self.objects.load_unit_history(event)?;
         let tags = tags.into_iter().map(|(owner, tag)| (portable_uuid(&owner), tag)).collect();
         let mut elements: BTreeSet<ObjectUuid> = units.iter().map(portable_uuid).collect();
-        if has_gaps {
-            self.load_outlines(event)?.iter().for_each(|(_, outline)| elements.extend(outline.uuids()));
-        }
+        self.load_outlines(event)?.iter().for_each(|(_, outline)| elements.extend(outline.uuids()));
         Ok(KnownElements { elements, tags, has_gaps, converted: None })
     }
 }

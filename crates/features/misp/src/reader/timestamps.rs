@@ -261,11 +261,6 @@ impl EventReader<'_> {
         Ok(fetched.iter().filter_map(|event| ObjectUuid::parse_hyphenated(event).ok()).collect())
     }
 
-    /// Whether a version is withdrawn, and the account has fetched it.
-    pub(super) fn was_fetched_before_withdrawal(&self, handle: &ObjectHandle) -> Result<bool, StoreError> {
-        Ok(handle.is_withdrawn && self.load_fetched_versions(&handle.object.uuid)?.contains(&handle.object.version))
-    }
-
     pub(super) fn load_fetched_versions(&self, event: &ObjectUuid) -> Result<Vec<ObjectVersion>, StoreError> {
         let bytes =
             self.events.pulled_versions.get(fetched_versions_storage_key(&self.account.id, event))?.unwrap_or_default();

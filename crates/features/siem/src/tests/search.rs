@@ -48,6 +48,27 @@ async fn only_what_the_account_may_detect_is_sent_and_only_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn what_was_sent_after_the_backup_is_corrected_after_a_restore() {
+    let (hub, server, mut driven) = start().await;
+    publish(&hub, event(1, 1, &["kept.example"], &OPEN)).await;
+    driven.settle().await.unwrap();
+    hub.hub.back_up();
+    publish(&hub, event(1, 2, &["kept.example", "added.example"], &OPEN)).await;
+    publish(&hub, event(2, 1, &["lost.example"], &OPEN)).await;
+    driven.settle().await.unwrap();
+
+    drop(driven);
+    let hub = hub.restore().await;
+    let mut driven = SteppedStream::new(&hub, &server.config());
+    driven.settle().await.unwrap();
+    assert_eq!((server.values(), driven.status().indicators), (vec!["kept.example".to_owned()], 1));
+
+    publish(&hub, event(2, 1, &["lost.example"], &OPEN)).await;
+    driven.settle().await.unwrap();
+    assert_eq!(server.values(), ["kept.example", "lost.example"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_changes_during_an_outage_and_a_restart_arrives_afterwards() {
     let (hub, server, mut driven) = start().await;
     publish(&hub, event(1, 1, &["kept.example", "dropped.example"], &OPEN)).await;

@@ -320,3 +320,21 @@ async fn a_withdrawal_ends_nothing_of_another_event_with_the_same_galaxy_cluster
     assert!(remaining.to_string().contains("Bog Bird"));
     assert!(column(&remaining["objects"], "id").iter().all(|id| !ended.contains(id)), "{ended:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_restore_has_lost_ends_until_it_is_back() {
+    let bench = Bench::start().await;
+    bench.publish(1, &green([1])).await;
+    bench.hub.hub.back_up();
+    bench.publish(2, &green([2])).await;
+    let mut client = Client::start(&bench, &bench.reader).await;
+    assert_eq!(client.patterns().len(), 2);
+
+    let bench = Bench { hub: bench.hub.restore().await, ..bench }.mounted();
+    client.poll(&bench).await;
+    assert_eq!(client.patterns().len(), 1);
+
+    bench.publish(2, &green([2])).await;
+    client.poll(&bench).await;
+    assert_eq!(client.patterns().len(), 2);
+}

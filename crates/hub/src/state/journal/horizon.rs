@@ -23,6 +23,8 @@ use cresset_protocol::ids::{LeafIndex, UnixSeconds};
 use cresset_provenance::Store;
 use parking_lot::Mutex;
 
+use super::DIRECTORY;
+use super::clients::Segments;
 use crate::state::folder::{DataDirError, StateDirectory, create_private_directory, make_io_error_mapper};
 use crate::tables::JOURNALED_PREFIXES;
 
@@ -44,7 +46,6 @@ const COPY_DEADLINE: Duration = Duration::from_secs(5);
 /// Only the directories with the newest backups get each change. A script may use a new one every day.
 const DIRECTORIES_MAX: usize = 8;
 
-const DIRECTORY: &str = "journal";
 const EXTENSION: &str = ".entry";
 /// Marks a journal that a hub has written to directly, unlike a copy from a backup.
 const LIVE: &str = "live";
@@ -151,6 +152,7 @@ pub(super) struct JournalMirror {
 struct PendingWork {
     directories: Vec<String>,
     entry_ids: BTreeSet<String>,
+    has_client_changes: bool,
 }
 
 struct MirrorThread {
@@ -189,11 +191,25 @@ impl JournalMirror {
         work.directories = directories;
         work.entry_ids.extend(entry_id);
         drop(work);
+        self.wake_and_wait();
+    }
 
+    /// No response waits for the copies of the client record. They follow within [`LOOK_PERIOD`], and when the hub stops.
+    pub(super) fn note_client_changes(&self) {
+        self.work.lock().has_client_changes = true;
+    }
+
+    fn wake_and_wait(&self) {
         let (done, finished) = mpsc::sync_channel(0);
         if self.wake.try_send(done).is_ok() {
             let _ = finished.recv_timeout(COPY_DEADLINE);
         }
+    }
+}
+
+impl Drop for JournalMirror {
+    fn drop(&mut self) {
+        self.wake_and_wait();
     }
 }
 
@@ -210,7 +226,7 @@ impl MirrorThread {
             let is_renewal_due = self.stamped.is_none_or(|last| last.0.abs_diff(time.0) >= RENEWAL_PERIOD_S);
             if is_renewal_due && JournalDirectory::from_parent(&self.fence_dir).is_complete() {
                 self.update_copies(Some(time));
-            } else if request.is_ok() {
+            } else if request.is_ok() || self.work.lock().has_client_changes {
                 self.update_copies(None);
             }
         }
@@ -221,6 +237,7 @@ impl MirrorThread {
         let mut work = self.work.lock();
         let mut directories = work.directories.clone();
         let entry_ids = Vec::from_iter(std::mem::take(&mut work.entry_ids));
+        work.has_client_changes = false;
         drop(work);
 
         if directories.is_empty() {
@@ -266,6 +283,7 @@ impl MirrorThread {
             false => journal.copy_newer_entries_to(&copy, &[]),
         };
         update_stamp(&journal, &copy, copied, renewal)?;
+        copy_client_record(&self.fence_dir, Path::new(directory));
 
         self.followed.insert(directory.to_owned(), identity);
         Ok(())
@@ -279,8 +297,13 @@ pub fn back_up(fence_dir: &Path, backups: &Path, now: UnixSeconds) -> Result<(),
     let copy = JournalDirectory::from_parent(backups);
     create_private_directory(copy.folder().directory())?;
 
+    copy_client_record(fence_dir, backups);
     let copied = journal.copy_newer_entries_to(&copy, &[]);
     update_stamp(&journal, &copy, copied, Some(determine_stamp_time(fence_dir, now)))
+}
+
+fn copy_client_record(from: &Path, to: &Path) {
+    Segments::from_parent(from).copy_to(&Segments::from_parent(to));
 }
 
 /// A restored journal is no better than the copy that it came from, until the log has confirmed that.
@@ -411,6 +434,8 @@ pub fn merge_from_backup(backups: &Path, fence_dir: &Path, data_dir: &Path) -> R
         None => data_dir.join(path).exists(),
     };
     let kept: Vec<_> = FILES.into_iter().filter(has_survived).map(entry_id_for_file_path).collect();
+
+    copy_client_record(backups, fence_dir);
     JournalDirectory::from_parent(backups).copy_newer_entries_to(&JournalDirectory::from_parent(fence_dir), &kept)
 }
 

@@ -5,6 +5,7 @@
 //! change a revision, which it also stores in the database. At the start, an entry with a higher revision than the database's is a
 //! change that a restore has undone, and is written back before any service reads it (`protocol-spec/08-storage.md`, 8.12).
 
+mod clients;
 pub mod horizon;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,20 +16,23 @@ use cresset_crypto::at_rest::DataKey;
 use cresset_network::transport::Clock;
 use cresset_protocol::codec;
 use cresset_protocol::domain::AT_REST;
+use cresset_protocol::ids::UnixSeconds;
 use cresset_provenance::{Store, StoreError};
 use data_encoding::HEXLOWER;
 use minicbor::bytes::ByteVec;
 use parking_lot::Mutex;
 use thiserror::Error;
 
+use self::clients::ClientRecord;
 use self::horizon::{
     FILES, JournalDirectory, JournalMirror, SealedEntry, entry_id_for_file_path, is_journaled_item, newest_leaf_time,
 };
 use super::folder::{DataDirError, StateDirectory, create_private_directory};
-use crate::tables::{JOURNALED_PREFIXES, Table};
+use crate::tables::{JOURNALED_PREFIXES, RowChange, Table};
 
 pub use horizon::{back_up, is_journal_current_and_intact, list_backup_revisions, mark_outdated, merge_from_backup};
 
+const DIRECTORY: &str = "journal";
 /// Revisions derive from the clock, so that they are comparable between machines.
 const REVISIONS_PER_SECOND: u64 = 1_000_000;
 
@@ -45,6 +49,7 @@ pub enum JournalError {
 pub(crate) struct Journal {
     directory: JournalDirectory,
     mirror: JournalMirror,
+    clients: ClientRecord,
     key: DataKey,
     /// The folders of [`FILES`], by name.
     folders: BTreeMap<&'static str, StateDirectory>,
@@ -68,12 +73,14 @@ impl Journal {
         folders: BTreeMap<&'static str, StateDirectory>,
         clock: Clock,
     ) -> Result<Self, DataDirError> {
-        let key = DataKey::from_secret_bytes(&AT_REST.digest(&[b"journal key", secret.secret_bytes()]))?;
+        let derive_key =
+            |purpose: &[u8]| DataKey::from_secret_bytes(&AT_REST.digest(&[purpose, secret.secret_bytes()]));
         let mirror = JournalMirror::start(fence_dir, clock.clone())?;
         Ok(Self {
             directory: JournalDirectory::from_parent(fence_dir),
             mirror,
-            key,
+            clients: ClientRecord::new(fence_dir, derive_key(b"client record key")?),
+            key: derive_key(b"journal key")?,
             folders,
             clock,
             revision: Mutex::new(0),
@@ -84,6 +91,7 @@ impl Journal {
     /// anything was written back.
     pub(crate) fn reconcile_and_observe_store(self, store: &Arc<Store>) -> Result<bool, JournalError> {
         let (current, is_changed) = self.replay(store)?;
+        self.clients.replay(store, newest_leaf_time(store).map_or(0, first_revision_at))?;
 
         // A hub must start on a full disk.
         if let Err(error) = self.add_missing_entries(store, &current) {
@@ -104,9 +112,10 @@ impl Journal {
 
         // The store owns the journal, so both close together.
         let owner = Arc::downgrade(store);
-        store.cursors.on_change(move |row| {
+        store.cursors.on_change(move |changes| {
             if let Some(store) = owner.upgrade() {
-                journal.record_change(&store, row);
+                changes.iter().for_each(|(row, _)| journal.record_change(&store, row));
+                journal.record_client_changes(&store, changes);
             }
         });
     }
@@ -135,7 +144,7 @@ impl Journal {
         // A database without any revisions was last used by older software without the journal. Entries from before
         // its newest log entry are then outdated.
         let unjournaled_until = match newest_leaf_time(store) {
-            Some(time) if revisions.is_empty() => time.0.saturating_mul(REVISIONS_PER_SECOND),
+            Some(time) if revisions.is_empty() => first_revision_at(time),
             _ => 0,
         };
 
@@ -227,6 +236,16 @@ impl Journal {
         self.copy_to_backups(store, Some(self.entry_id(item)));
     }
 
+    fn record_client_changes(&self, store: &Store, changes: &[RowChange]) {
+        match self.clients.append(store, changes, first_revision_at((self.clock)())) {
+            Ok(true) => self.mirror.note_client_changes(),
+            Ok(false) => {}
+            Err(error) => {
+                tracing::warn!(%error, "cannot add to the client record; after a restore, clients may keep what has ended");
+            }
+        }
+    }
+
     fn copy_to_backups(&self, store: &Store, entry_id: Option<String>) {
         // One change at a time, so that each waits for its own copies.
         let _turn = self.revision.lock();
@@ -239,7 +258,7 @@ impl Journal {
     /// Copies an item to the journal. It is read under the lock, so that the last of several concurrent writes wins.
     fn write_entry(&self, store: &Store, item: &str) -> Result<(), JournalError> {
         let mut revision = self.revision.lock();
-        *revision = revision.saturating_add(1).max((self.clock)().0.saturating_mul(REVISIONS_PER_SECOND));
+        *revision = revision.saturating_add(1).max(first_revision_at((self.clock)()));
 
         let plaintext = codec::encode(&(item, Vec::from_iter(self.read_item(store, item)?.map(ByteVec::from))));
         let ciphertext = self.key.encrypt(&revision.to_be_bytes(), &plaintext).map_err(DataDirError::from)?;
@@ -287,6 +306,10 @@ impl Journal {
             None => HEXLOWER.encode(&AT_REST.digest(&[b"journal row", item.as_bytes()])),
         }
     }
+}
+
+const fn first_revision_at(time: UnixSeconds) -> u64 {
+    time.0.saturating_mul(REVISIONS_PER_SECOND)
 }
 
 fn write_or_remove_file(folder: &StateDirectory, name: &str, content: Option<Vec<u8>>) -> Result<(), DataDirError> {

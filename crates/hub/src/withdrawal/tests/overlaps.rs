@@ -7,7 +7,6 @@ use cresset_protocol::membership::roster::HubStatus;
 use cresset_tasks::block_in_place;
 use serde_json::json;
 
-use super::restored::{back_up, restore};
 use super::superseded::forbid_admission;
 use super::{GRACE_S, copies, event, id, is_served, receipt, replicate, two_hubs, withdraw, work};
 use crate::ingest::{HeldObjectDecision, IngestBatch, rule_on_held_object};
@@ -50,7 +49,7 @@ async fn what_was_admitted_returns_under_a_block_a_suspension_a_removal_or_a_str
     for change in ["block", "suspend", "remove", "policy"] {
         let (hub, origin) = two_hubs().await;
         send(&origin, &hub, 1, 100).await;
-        back_up(&hub);
+        hub.back_up();
         send(&origin, &hub, 1, 200).await;
         send(&origin, &hub, 2, 100).await;
 
@@ -74,7 +73,7 @@ async fn what_was_admitted_returns_under_a_block_a_suspension_a_removal_or_a_str
         notice_new_terms(&hub);
         send(&origin, &hub, 3, 100).await;
 
-        let hub = restore(hub, |_| ()).await;
+        let hub = hub.restore(|_| ()).await;
         (0..2).for_each(|_| replicate(&origin, &hub.services));
         let served = [1, 2, 3].map(|number| served_version(&hub, number).map(|version| version.0));
         assert_eq!(served, [Some(200), Some(100), None], "{change}");
@@ -86,19 +85,19 @@ async fn a_reviewers_decisions_stay_whether_the_backup_has_the_objects_or_not() 
     for is_in_backup in [true, false] {
         let (hub, origin) = two_hubs().await;
         if !is_in_backup {
-            back_up(&hub);
+            hub.back_up();
         }
         forbid_admission(&hub.services, REVIEW);
         for number in 1..=3 {
             send(&origin, &hub, number, 100).await;
         }
         if is_in_backup {
-            back_up(&hub);
+            hub.back_up();
         }
         rule_on(&hub, 1, HeldObjectDecision::Drop);
         rule_on(&hub, 2, HeldObjectDecision::Admit);
 
-        let hub = restore(hub, |_| ()).await;
+        let hub = hub.restore(|_| ()).await;
         if !is_in_backup {
             (0..2).for_each(|_| replicate(&origin, &hub.services));
         }
@@ -115,7 +114,7 @@ async fn withdrawals_destructions_and_the_policy_stay_in_force_without_a_peer() 
     for number in 1..=5 {
         send(&origin, &hub, number, 100).await;
     }
-    back_up(&hub);
+    hub.back_up();
 
     withdraw(&origin, 1, Class::PersonalData);
     withdraw(&origin, 2, Class::LegalOrder);
@@ -127,7 +126,7 @@ async fn withdrawals_destructions_and_the_policy_stay_in_force_without_a_peer() 
     forbid_admission(&hub.services, "");
     let bundles = hub.services.policy.current_engine().bundles().to_vec();
 
-    let hub = restore(hub, |_| ()).await;
+    let hub = hub.restore(|_| ()).await;
     assert_eq!(hub.services.policy.current_engine().bundles(), bundles);
     assert_eq!([1, 2, 3, 4, 5].map(|number| is_served(&hub.services, number)), [false, false, false, false, true]);
 
@@ -168,11 +167,11 @@ async fn facts_that_fill_several_pages_all_return_and_later_ones_follow_them() {
     let mut hub = hub;
     fill(&hub, 100);
     for (number, count) in [(1, 600), (2, 65)] {
-        back_up(&hub);
+        hub.back_up();
         fill(&hub, count);
         withdraw(&origin, number, Class::Error);
         replicate(&origin, &hub.services);
-        hub = restore(hub, |_| ()).await;
+        hub = hub.restore(|_| ()).await;
         assert_eq!([1, 2, 3].map(|number| is_served(&hub.services, number)), [false, number == 1, true]);
     }
     assert_eq!(Table::FactPages.open(&hub.services.store).list_names("").unwrap().len(), 4);

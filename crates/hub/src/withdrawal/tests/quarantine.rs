@@ -10,7 +10,6 @@ use cresset_provenance::log_writer::Lane;
 use cresset_tasks::block_in_place;
 use serde_json::json;
 
-use super::restored::{back_up, restore};
 use super::{
     GRACE_S, copies, envelopes, event, green, id, mirror, publish, receipt, replicate, two_hubs, withdraw, work,
 };
@@ -205,11 +204,11 @@ async fn a_quarantine_survives_the_restore_of_an_earlier_backup() {
     let breach = BreachedHub::start(&hub, &hub.services).await;
     let now = hub.services.log.now();
     hub.services.store.put_contacts(&breach.services.log.me, now, now, b"a card").unwrap();
-    back_up(&hub);
+    hub.back_up();
     breach.quarantine_at(&hub.services);
 
     let orders = hub.config.data_dir.join("roster/brake.cbor");
-    let hub = restore(hub, |_| std::fs::remove_file(orders).unwrap()).await;
+    let hub = hub.restore(|_| std::fs::remove_file(orders).unwrap()).await;
     let count_served = || {
         let objects = hub.services.catalog.scan(&Query::default()).count();
         (objects, hub.services.log.load_trusted_contacts().unwrap().len())

@@ -7,7 +7,6 @@ use cresset_provenance::objects::ObjectStatus;
 use cresset_tasks::block_in_place;
 use serde_json::json;
 
-use super::restored::{back_up, restore};
 use super::{envelopes, event, green, id, is_served, publish, receipt, replicate, two_hubs, withdraw, work};
 use crate::catalog::ownership::{Claimant, Owner};
 use crate::ingest::{ArrivalRoute, receive_envelope};
@@ -44,7 +43,7 @@ async fn lose_disk_after(hub: TestHub, unseen: impl FnOnce(&HubServices)) -> (Te
     }
 
     unseen(&hub.services);
-    let hub = restore(hub, |_| ()).await;
+    let hub = hub.restore(|_| ()).await;
     let HubServices { store, ingest, log: local, .. } = &hub.services;
     block_in_place(|| {
         local.writer.pause();
@@ -84,7 +83,7 @@ fn examine(hub: &HubServices) {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_organisation_owns_again_what_it_published_and_not_what_it_only_claimed() {
     let hub = TestHub::start(|_| ()).await;
-    back_up(&hub);
+    hub.back_up();
     for (number, claimed) in [(1, 100), (2, 50)] {
         let claimant = Claimant { organisation: id(9), version: Some(ObjectVersion(claimed)) };
         hub.services.catalog.set_or_clear_claimant(&id(number), Some(claimant)).unwrap();
@@ -101,7 +100,7 @@ async fn an_organisation_owns_again_what_it_published_and_not_what_it_only_claim
 #[tokio::test(flavor = "multi_thread")]
 async fn the_records_and_keys_are_those_of_the_publishes() {
     let hub = TestHub::start(|_| ()).await;
-    back_up(&hub);
+    hub.back_up();
     let two_views = event(1, 100, "tlp:green", "tlp:amber");
     publish(&hub, two_views.clone(), Some("EE")).await;
     // The second version leaves LU with a notice.
@@ -128,7 +127,7 @@ async fn the_records_and_keys_are_those_of_the_publishes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_copy_can_be_read_after_its_move() {
     let hub = TestHub::start(|_| ()).await;
-    back_up(&hub);
+    hub.back_up();
     let mut large: serde_json::Value = serde_json::from_slice(&event(1, 100, "tlp:green", "tlp:amber")).unwrap();
     let attributes = large["Event"]["Attribute"].as_array_mut().unwrap();
     attributes.extend((0..1_100).map(|n| json!({ "type": "domain", "value": format!("many-{n}.example") })));
@@ -147,7 +146,7 @@ async fn a_large_copy_can_be_read_after_its_move() {
 async fn a_lost_version_hides_its_predecessor_and_is_withdrawn_with_all_its_copies() {
     let (hub, peer) = two_hubs().await;
     publish(&hub, red(1, 100), Some("EE")).await;
-    back_up(&hub);
+    hub.back_up();
     publish(&hub, red(1, 200), Some("EE")).await;
     publish(&hub, red(2, 100), Some("EE")).await;
     replicate(&hub.services, &peer);
@@ -177,7 +176,7 @@ async fn a_lost_version_hides_its_predecessor_and_is_withdrawn_with_all_its_copi
 #[tokio::test(flavor = "multi_thread")]
 async fn a_direct_view_of_the_last_slot_is_withdrawn_with_its_journaled_opening() {
     let (hub, peer) = two_hubs().await;
-    back_up(&hub);
+    hub.back_up();
     for number in [1, 2] {
         publish(&hub, red(number, 100), Some("EE")).await;
     }
@@ -198,7 +197,7 @@ async fn a_direct_view_of_the_last_slot_is_withdrawn_with_its_journaled_opening(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_withdrawal_of_a_direct_view_waits_for_its_opening() {
     let (hub, peer) = two_hubs().await;
-    back_up(&hub);
+    hub.back_up();
     publish(&hub, red(1, 100), Some("EE")).await;
     replicate(&hub.services, &peer);
 
@@ -221,7 +220,7 @@ async fn a_lost_withdrawal_of_a_direct_view_waits_for_its_opening() {
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_recipients_lose_what_is_restricted_and_are_warned_of() {
     let (hub, peer) = two_hubs().await;
-    back_up(&hub);
+    hub.back_up();
     green(&hub, 1, 100).await;
     publish(&hub, red(2, 100), Some("EE")).await;
     replicate(&hub.services, &peer);
@@ -244,7 +243,7 @@ async fn unknown_recipients_lose_what_is_restricted_and_are_warned_of() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_start_repairs_a_store_that_was_recovered_without_rebuilding() {
     let (hub, peer) = two_hubs().await;
-    back_up(&hub);
+    hub.back_up();
     publish(&hub, red(1, 100), Some("EE")).await;
     replicate(&hub.services, &peer);
 
@@ -270,7 +269,7 @@ async fn the_start_repairs_a_store_that_was_recovered_without_rebuilding() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_derived_object_follows_an_input_whether_or_not_that_comes_back() {
     let (hub, peer) = two_hubs().await;
-    back_up(&hub);
+    hub.back_up();
     for number in [1, 2] {
         let query = serde_json::from_value(json!({ "hold_s": 0, "to": "AT" })).unwrap();
         peer.publisher.publish(Some(1_001), event(number, 100, "tlp:amber", "tlp:amber"), query).await.unwrap();
@@ -339,7 +338,7 @@ async fn a_repeated_publish_delivers_its_direct_views_again() {
 async fn an_erasure_keeps_the_rest_and_reaches_a_lost_version() {
     let (hub, peer) = two_hubs().await;
     publish(&hub, red(3, 100), Some("EE")).await;
-    back_up(&hub);
+    hub.back_up();
     green(&hub, 1, 100).await;
     green(&hub, 2, 100).await;
     publish(&hub, red(3, 200), Some("EE")).await;

@@ -18,26 +18,6 @@ use crate::state::orders::OperatorDecision;
 use crate::tables::{Location, Restore, Table};
 use crate::withdrawal::Class;
 
-pub(super) fn back_up(hub: &TestHub) {
-    hub.services.log.store.snapshot_to(&hub.config.data_dir.join("backup")).unwrap();
-}
-
-/// Restores the backup and resets the fence, as if nothing had been signed since, so that the hub starts without a peer.
-pub(super) async fn restore(hub: TestHub, damage: impl FnOnce(&Path)) -> TestHub {
-    let config = hub.config.clone();
-    let fences = |directory: &Path| {
-        let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-        paths.filter(|path| path.extension().is_some_and(|extension| extension == "fence")).collect::<Vec<_>>()
-    };
-    hub.restart_after(|| {
-        fs::remove_dir_all(config.database_dir()).unwrap();
-        fs::rename(config.data_dir.join("backup"), config.database_dir()).unwrap();
-        fences(&config.fence_dir()).into_iter().for_each(|path| fs::remove_file(path).unwrap());
-        damage(&config.fence_dir());
-    })
-    .await
-}
-
 fn guard(hub: &HubServices, value: &str) {
     let terms = BenignEntryOptions { by: "a test".to_owned(), reason: "a resolver".to_owned(), lifetime_s: None };
     hub.publisher.benign().mark_benign_or_allowed(&[value.to_owned()], false, &terms).unwrap();
@@ -53,12 +33,12 @@ async fn a_withdrawal_that_no_peer_has_seen_is_applied_and_logged_again() {
     for number in 1..=3 {
         green(&hub, number, 1).await;
     }
-    back_up(&hub);
+    hub.back_up();
     withdraw(&hub.services, 1, Class::LegalOrder);
     publish(&hub, event(2, 5, "tlp:amber+strict", "tlp:amber+strict"), None).await;
     block_in_place(|| hub.services.withdrawals.withdraw_overshared_in_next_page()).unwrap();
 
-    let hub = restore(hub, |_| ()).await;
+    let hub = hub.restore(|_| ()).await;
     assert_eq!([1, 2, 3].map(|number| is_served(&hub.services, number)), [false, false, true]);
     let HubServices { log, withdrawals, .. } = &hub.services;
     log.writer.override_gate();
@@ -81,23 +61,24 @@ async fn a_later_backup_replaces_a_damaged_journal_and_keeps_deletions() {
     let hub = TestHub::start(|_| ()).await;
     green(&hub, 1, 1).await;
     hub.services.withdrawals.place_hold(id(1), "a court order").unwrap();
-    back_up(&hub);
+    hub.back_up();
     guard(&hub.services, "resolver.example");
     hub.services.withdrawals.release_hold(&id(1)).unwrap();
     let backups = tempfile::tempdir().unwrap();
     journal::back_up(&hub.config.fence_dir(), backups.path(), hub.services.log.now()).unwrap();
 
     let data_dir = hub.config.data_dir.clone();
-    let hub = restore(hub, |fence_dir| {
-        assert!(journal::is_journal_current_and_intact(fence_dir));
-        for path in fs::read_dir(fence_dir.join("journal")).unwrap().map(|entry| entry.unwrap().path()) {
-            assert!(!String::from_utf8_lossy(&fs::read(&path).unwrap()).contains("resolver"));
-            fs::write(path, [0xff; 64]).unwrap();
-        }
-        assert!(!journal::is_journal_current_and_intact(fence_dir));
-        journal::merge_from_backup(backups.path(), fence_dir, &data_dir).unwrap();
-    })
-    .await;
+    let hub = hub
+        .restore(|fence_dir| {
+            assert!(journal::is_journal_current_and_intact(fence_dir));
+            for path in fs::read_dir(fence_dir.join("journal")).unwrap().map(|entry| entry.unwrap().path()) {
+                assert!(!String::from_utf8_lossy(&fs::read(&path).unwrap()).contains("resolver"));
+                fs::write(path, [0xff; 64]).unwrap();
+            }
+            assert!(!journal::is_journal_current_and_intact(fence_dir));
+            journal::merge_from_backup(backups.path(), fence_dir, &data_dir).unwrap();
+        })
+        .await;
     assert_eq!(guarded(&hub), ["resolver.example"]);
     assert_eq!(hub.services.withdrawals.list_legal_holds().unwrap(), []);
 }
@@ -107,7 +88,7 @@ async fn the_outdated_journal_of_a_former_writer_takes_nothing_back_and_catches_
     let hub = TestHub::start(|_| ()).await;
     let fence_dir = hub.config.fence_dir();
     let former = tempfile::tempdir().unwrap();
-    back_up(&hub);
+    hub.back_up();
     guard(&hub.services, "a.example");
     journal::back_up(&fence_dir, former.path(), hub.services.log.now()).unwrap();
     guard(&hub.services, "b.example");
@@ -118,7 +99,7 @@ async fn the_outdated_journal_of_a_former_writer_takes_nothing_back_and_catches_
         })
         .await;
     assert_eq!(guarded(&hub), ["a.example", "b.example"]);
-    assert_eq!(guarded(&restore(hub, |_| ()).await), ["a.example", "b.example"]);
+    assert_eq!(guarded(&hub.restore(|_| ()).await), ["a.example", "b.example"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,9 +128,9 @@ async fn the_journal_covers_every_table_that_is_declared_as_journaled() {
     let journaled = Table::ALL.iter().filter(|table| table.declaration().restore == Restore::Journaled);
     let tables = Vec::from_iter(journaled.filter(is_probed));
     let hub = TestHub::start(|_| ()).await;
-    back_up(&hub);
+    hub.back_up();
     tables.iter().for_each(|table| table.open(&hub.services.store).set("probe", b"later").unwrap());
-    let hub = restore(hub, |_| ()).await;
+    let hub = hub.restore(|_| ()).await;
     for table in tables {
         assert!(table.open(&hub.services.store).contains("probe").unwrap(), "{table:?}");
     }
@@ -159,7 +140,7 @@ async fn the_journal_covers_every_table_that_is_declared_as_journaled() {
 fn back_up_with_journal(hub: &TestHub) -> tempfile::TempDir {
     let backups = tempfile::tempdir().unwrap();
     Table::AttachmentBackups.open(&hub.services.store).set(backups.path().display(), &[1]).unwrap();
-    back_up(hub);
+    hub.back_up();
     journal::back_up(&hub.config.fence_dir(), backups.path(), hub.services.log.now()).unwrap();
     backups
 }
@@ -167,7 +148,7 @@ fn back_up_with_journal(hub: &TestHub) -> tempfile::TempDir {
 /// Loses the fence directory and the operators' orders too, and restores the journal as `cresset hub restore` does.
 async fn restore_from(hub: TestHub, backups: &Path) -> TestHub {
     let data_dir = hub.config.data_dir.clone();
-    restore(hub, |fence_dir| {
+    hub.restore(|fence_dir| {
         fs::remove_dir_all(fence_dir).unwrap();
         drop(fs::remove_file(data_dir.join("roster/brake.cbor")));
         journal::merge_from_backup(backups, fence_dir, &data_dir).unwrap();
@@ -251,13 +232,14 @@ async fn a_directory_that_was_moved_away_during_a_change_makes_the_restored_hub_
     guard(&hub.services, "resolver.example");
 
     let data_dir = hub.config.data_dir.clone();
-    let hub = restore(hub, |fence_dir| {
-        fs::rename(&away, backups.path()).unwrap();
-        fs::remove_dir_all(fence_dir).unwrap();
-        journal::merge_from_backup(backups.path(), fence_dir, &data_dir).unwrap();
-        assert!(!record_horizon(fence_dir, Some(backups.path())).unwrap());
-    })
-    .await;
+    let hub = hub
+        .restore(|fence_dir| {
+            fs::rename(&away, backups.path()).unwrap();
+            fs::remove_dir_all(fence_dir).unwrap();
+            journal::merge_from_backup(backups.path(), fence_dir, &data_dir).unwrap();
+            assert!(!record_horizon(fence_dir, Some(backups.path())).unwrap());
+        })
+        .await;
     assert!(waits_for_operator(&hub));
 }
 
@@ -293,8 +275,8 @@ async fn a_console_session_outlasts_a_restart_but_not_a_restore() {
     let hub = hub.restart().await;
     assert!(hub.services.log.store.cursors.cursor(&session).unwrap().is_some());
 
-    back_up(&hub);
+    hub.back_up();
     guard(&hub.services, "resolver.example");
-    let hub = restore(hub, |_| ()).await;
+    let hub = hub.restore(|_| ()).await;
     assert_eq!(hub.services.log.store.cursors.cursor(&session).unwrap(), None);
 }

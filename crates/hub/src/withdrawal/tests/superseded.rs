@@ -7,7 +7,6 @@ use cresset_protocol::log::slot::SlotStatement;
 use cresset_tasks::block_in_place;
 use serde_json::{Value, json};
 
-use super::restored::{back_up, restore};
 use super::{
     GRACE_S, copies, envelopes, event, green, id, is_served, leaves, mirror, publish, replicate, statements, two_hubs,
     withdraw, work,
@@ -167,10 +166,10 @@ async fn a_dry_run_names_only_the_hubs_that_had_the_restricted_value() {
 async fn a_restored_origin_hides_the_wider_version_and_logs_that_again() {
     let hub = TestHub::start(|_| ()).await;
     green(&hub, 1, 100).await;
-    back_up(&hub);
+    hub.back_up();
     publish(&hub, event(1, 200, "tlp:red", "tlp:red"), ALL).await;
 
-    let hub = restore(hub, |_| ()).await;
+    let hub = hub.restore(|_| ()).await;
     assert_eq!((is_served(&hub.services, 1), leaves(&hub.services, LeafKind::Withdraw)), (false, 0));
 
     hub.services.log.writer.override_gate();

@@ -31,6 +31,12 @@ impl Bench {
         dealt.remove(&uuid(1)).unwrap_or_default()
     }
 
+    async fn restore(self) -> Self {
+        drop(self.connector);
+        let alone = self.alone.restore().await;
+        Self { connector: open_connector(&alone, self.folder.path(), self.config.clone()), alone, ..self }
+    }
+
     /// Simulates a withdrawal by erasing the event from this hub's store.
     fn erase(&self) {
         let store = &self.alone.node.services.store;
@@ -62,6 +68,41 @@ async fn what_a_later_version_marks_more_strictly_leaves_the_server() {
     bench.publish(&labelled(1_790_000_019, "tlp:amber", &["tlp:green", "tlp:green"])).await;
     assert_eq!(bench.push().await, "given");
     assert!(bench.held()["Event"]["Attribute"][1]["deleted"] == false && bench.held().to_string().contains("secret1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_was_pushed_after_the_backup_is_taken_back_after_a_withdrawal() {
+    let bench = Bench::open(MispSourceKind::Server).await;
+    bench.content().deletes = true;
+    bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green"])).await;
+    bench.alone.back_up();
+    assert_eq!(bench.push().await, "given");
+
+    let bench = bench.restore().await;
+    bench.content().knows_all = true;
+    assert_eq!(bench.push().await, "");
+    bench.erase();
+    assert_eq!(bench.push().await, "taken-back");
+    assert!(bench.content().events.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_event_has_two_minutes_to_come_back_before_it_is_emptied() {
+    let bench = Bench::open(MispSourceKind::Server).await;
+    let event = labelled(1_790_000_000, "tlp:green", &["tlp:green"]);
+    bench.alone.back_up();
+    bench.publish(&event).await;
+    assert_eq!(bench.push().await, "given");
+
+    let bench = bench.restore().await;
+    assert_eq!(bench.push().await, "");
+    bench.alone.pass(120);
+    assert_eq!(bench.push().await, "taken-back");
+    assert!(!bench.held().to_string().contains("secret"));
+
+    bench.publish(&event).await;
+    assert_eq!(bench.push().await, "given");
+    assert!(bench.held().to_string().contains("secret0"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

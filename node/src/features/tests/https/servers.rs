@@ -11,6 +11,7 @@ use super::*;
 mod formats;
 mod lost_pulls;
 mod quarantine;
+mod restored;
 
 const EVENT: &str = "5f1c2d8e-0d3c-4a3d-9f5e-0000000000e1";
 const PULL: &str = "deleted[]:0/deleted[]:1/excludeGalaxy:1/includeEventCorrelations:0/includeFeedCorrelations:0/\
