@@ -45,7 +45,6 @@ WRITERS = {
     AUTHOR: "--kind person --publishes --cleared",
 }
 CONSOLE_ROUTE = re.compile(r'\.route\(\s*"(/(?!v1/)[^"]*)",[^"]*?\bpost\(')
-# A hub reads four files at once, and refuses a fifth.
 SENDERS = 3
 FORMATS = {document.format for document in DOCUMENTS}
 

@@ -9,7 +9,6 @@ use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use serde_json::Value;
 use tokio::runtime::Runtime;
-use tokio::sync::Semaphore;
 
 use super::clock::TestClock;
 use super::copies::{PullingServer, Siem};
@@ -30,8 +29,6 @@ const COUNT_DEADLINE: Duration = Duration::from_secs(600);
 /// How long a hub may take to start or to connect, on its own clock.
 const STATUS_DEADLINE_S: i64 = 600;
 const STATUS_PAUSE: Duration = Duration::from_millis(500);
-/// The files that a hub reads at once; it answers "busy" to more.
-const UPLOADS_MAX: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(super) enum Account {
@@ -65,7 +62,6 @@ pub(super) struct Hubs<'a> {
     /// None while the consortium is founded.
     pub(super) misp_server: Option<PullingServer>,
     clients: Clients,
-    uploads: [Semaphore; 4],
 }
 
 impl<'a> Hubs<'a> {
@@ -84,7 +80,6 @@ impl<'a> Hubs<'a> {
             siem: Siem::default(),
             misp_server: None,
             clients,
-            uploads: std::array::from_fn(|_| Semaphore::new(UPLOADS_MAX)),
         })
     }
 
@@ -206,7 +201,6 @@ impl<'a> Hubs<'a> {
 
     /// Sends a file with these options of `cresset publish`.
     pub(super) fn publish(&self, member: Member, options: &str, file: String) -> Result<Value> {
-        let _permit = self.runtime.block_on(self.uploads[member as usize].acquire())?;
         self.post_to_control_socket(member, &format!("/v1/publish?{options}"), file)
     }
 

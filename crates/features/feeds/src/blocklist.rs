@@ -206,13 +206,14 @@ async fn serve_block_list(
     .await
 }
 
-/// Entries per body chunk, and the number of chunks rendered ahead of the client.
+/// Entries in a chunk of the body. Suricata's rules are eight times as long as the lines of other lists.
 const CHUNK_ENTRIES: usize = 2_048;
+const CHUNK_RULES: usize = 256;
+/// The chunks that are rendered ahead of the client, and the memory of all that are in buffers.
 const CHUNKS_AHEAD: usize = 2;
-/// Memory used by the buffered chunks when rendered as Suricata rules.
-const CHUNKS_BYTES: usize = 6 << 20;
+const CHUNKS_BYTES: usize = 768 << 10;
 /// A shorter list is written at once, and gets a `Content-Length`.
-const STREAMED_ENTRIES_MIN: usize = 8_192;
+const STREAMED_CHUNKS_MIN: usize = 4;
 
 const PAP_NOTICE: &str = "Indicators without PAP:GREEN or PAP:CLEAR may not be blocked, and few sources state a PAP. \
     The hub's operator can allow it for those that state none: under [national.default_pap], set \"*\" = \"green\".";
@@ -308,7 +309,8 @@ impl BlockListResponse<'_> {
 /// Responds with `text` followed by the list's entries, which are streamed if there are many.
 fn render_body(mut text: String, list: ServedBlockList) -> Response {
     let list = list.without_covered_names();
-    if list.len < STREAMED_ENTRIES_MIN {
+    let chunk_entries = if list.syntax() == BlockListSyntax::Suricata { CHUNK_RULES } else { CHUNK_ENTRIES };
+    if list.len < STREAMED_CHUNKS_MIN * chunk_entries {
         list.write_entries(0, list.len, &mut text);
         return text.into_response();
     }
@@ -316,11 +318,11 @@ fn render_body(mut text: String, list: ServedBlockList) -> Response {
     let memory = LazyBodyMarker(list.memory_bytes() + CHUNKS_BYTES);
     let list = Arc::new(list);
 
-    let chunks = stream::iter((0..list.len).step_by(CHUNK_ENTRIES)).map(move |first| {
+    let chunks = stream::iter((0..list.len).step_by(chunk_entries)).map(move |first| {
         let list = list.clone();
         let mut lines = std::mem::take(&mut text);
         cresset_tasks::spawn_blocking(move || {
-            list.write_entries(first, CHUNK_ENTRIES, &mut lines);
+            list.write_entries(first, chunk_entries, &mut lines);
             Bytes::from(lines)
         })
     });

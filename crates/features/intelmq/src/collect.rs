@@ -99,8 +99,9 @@ fn respond_then_save_progress(page: IntelMqPage, consumer: Option<Consumer>, pro
         return (headers, page.text).into_response();
     };
 
+    let memory = StreamingBodyMarker(page.text.len());
     let body = stream_then_save_progress(page.text.into(), consumer, progress);
-    (headers, Extension(StreamingBodyMarker), body).into_response()
+    (headers, Extension(memory), body).into_response()
 }
 
 /// Reads the next page of events for a polling IntelMQ client, and returns it with the progress to save once it has

@@ -197,13 +197,9 @@ impl Call {
         })
     }
 
-    /// Reads a large body. It counts against the limit on uploads for as long as this call lives.
+    /// Waits for a turn, and reads a large body. The turn lasts for as long as this call lives.
     pub async fn read_upload(&mut self, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
-        let permit = self.context.uploads.clone().try_acquire_owned().map_err(|_| {
-            let cause = format!("the hub is reading {UPLOADS_CONCURRENT_MAX} files at once, which is its limit");
-            ServiceError::retryable_error(cause).with_hint("try again when one of them is done")
-        })?;
-        self.upload_permit = Some(permit);
+        self.upload_permit = self.context.uploads.clone().acquire_owned().await.ok();
         self.read_body(bytes_max).await
     }
 }

@@ -88,9 +88,9 @@ pub fn body_from_chunks<K: Send + 'static>(chunks: mpsc::Receiver<Chunk>, guard:
     Body::from_stream(stream::unfold(Some((chunks, guard)), next).fuse())
 }
 
-/// Response extension that marks a body which is still being written.
+/// Response extension that marks a body which is still being written, with the number of bytes that this keeps in memory.
 #[derive(Clone, Copy, Debug)]
-pub struct StreamingBodyMarker;
+pub struct StreamingBodyMarker(pub usize);
 
 /// Response extension for a body that is rendered lazily from memory or a file, and never writes to the store. The value is the
 /// number of bytes that the body keeps in memory.

@@ -134,6 +134,9 @@ enum ResponseWriterState {
     Gone,
 }
 
+/// The memory that a streaming response may hold: the compressed event, and the part that is being written.
+const STREAMING_BYTES: usize = 64 << 20;
+
 /// Runs `work` on a blocking thread and streams what it writes to the client, so that a huge event need not fit
 /// into memory. Its reader shows only what `caller` may get in this kind of `output`. An error becomes the response
 /// while nothing has been sent; after that the body fails, which the client notices.
@@ -197,7 +200,7 @@ impl ResponseWriter {
         if self.is_buffering() {
             let (chunks, receiver) = mpsc::channel(1);
             let mut response = Response::new(body_from_chunks(receiver, self.request.upgrade()));
-            response.extensions_mut().insert(StreamingBodyMarker);
+            response.extensions_mut().insert(StreamingBodyMarker(STREAMING_BYTES));
             self.begin_response(Ok(response))?;
             self.connection = ResponseWriterState::Sending(chunks);
         }

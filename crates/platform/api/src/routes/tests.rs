@@ -116,16 +116,26 @@ async fn a_refusal_names_its_cause() {
     assert_eq!(socket.send("GET", "/v1/cases/7", "").await, (200, json!(7)));
     assert_eq!(socket.send("POST", "/v1/file", "abc").await, (200, json!(3)));
 
-    let _uploads = socket.context.uploads.try_acquire_many(UPLOADS_CONCURRENT_MAX as u32).unwrap();
     for (method, target, body, status, code, cause) in [
         ("POST", "/v1/small", "12345", 413, "too-large", "longer than 4 bytes"),
         ("GET", "/v1/cases/x", "", 400, "refused", "expected a number"),
         ("GET", "/v1/cases/7?all=true", "", 400, "refused", "no query parameters"),
-        ("POST", "/v1/file", "abc", 503, "busy", "files at once"),
+        ("POST", "/v1/file", "0123456789", 413, "too-large", "longer than 9 bytes"),
     ] {
         let (answered, refusal) = socket.send(method, target, body).await;
         assert_eq!((answered, &refusal["code"]), (status, &json!(code)), "{target}");
         assert!(refusal["error"].as_str().unwrap().contains(cause), "{refusal}");
-        assert_eq!(refusal["hint"].is_string(), code == "busy");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_beyond_the_limit_waits_for_its_turn() {
+    let read = async |(), mut call: Call, ()| Ok(call.read_upload(9).await?.len());
+    let socket = Socket::serving(Routes::new(()).awaiting(Operation::post_query("/v1/file"), read)).await;
+    let others = socket.context.uploads.try_acquire_many(UPLOADS_CONCURRENT_MAX as u32).unwrap();
+
+    let mut upload = std::pin::pin!(socket.send("POST", "/v1/file", "abc"));
+    tokio::time::timeout(Duration::from_millis(50), upload.as_mut()).await.unwrap_err();
+    drop(others);
+    assert_eq!(upload.await, (200, json!(3)));
 }

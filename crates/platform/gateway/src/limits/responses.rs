@@ -25,11 +25,12 @@ use crate::body::{
 use crate::caller::Caller;
 use crate::error::{ErrorFormats, HttpError};
 
+/// For bodies that are in memory, or being written. One that waited for room would hold its memory meanwhile, so it is refused.
 const UNREAD_BYTES_MAX: usize = 512 << 20;
+/// For bodies that are rendered as the client reads them. They wait for room.
+const LAZY_BYTES_MAX: usize = 256 << 20;
 /// Maximum number of unread bytes per organisation: enough for three of the largest responses.
 const UNREAD_BYTES_PER_ORGANISATION: usize = 192 << 20;
-/// The memory charged for a streaming response: the compressed object plus the part being written.
-const STREAMING_BYTES: usize = 64 << 20;
 /// Clients that read more slowly are disconnected.
 const MIN_THROUGHPUT: MinThroughput = MinThroughput { grace: Duration::from_secs(30), bytes_per_s: 256 << 10 };
 /// Maximum time that a client may stop reading. Without it, a fast start on a large download would allow hours of idling.
@@ -39,8 +40,12 @@ const STEP: Duration = Duration::from_millis(250);
 /// Padding step for searches: much longer than checking a hidden object, yet short enough for one-by-one lookups.
 const SEARCH_STEP: Duration = Duration::from_millis(3);
 
+/// A response's share of its organisation's memory, and of everybody's.
+type Room = [OwnedSemaphorePermit; 2];
+
 pub(crate) struct ResponseLimit {
-    all: Arc<Semaphore>,
+    unread: Arc<Semaphore>,
+    lazy: Arc<Semaphore>,
     per_organisation: KeyedSemaphore<ObjectUuid>,
     throughput: MinThroughput,
     pause_max: Duration,
@@ -49,7 +54,8 @@ pub(crate) struct ResponseLimit {
 impl ResponseLimit {
     pub(crate) fn new() -> Self {
         Self {
-            all: Arc::new(Semaphore::new(UNREAD_BYTES_MAX)),
+            unread: Arc::new(Semaphore::new(UNREAD_BYTES_MAX)),
+            lazy: Arc::new(Semaphore::new(LAZY_BYTES_MAX)),
             per_organisation: KeyedSemaphore::new(UNREAD_BYTES_PER_ORGANISATION),
             throughput: MIN_THROUGHPUT,
             pause_max: PAUSE_MAX,
@@ -59,10 +65,15 @@ impl ResponseLimit {
     /// Sends a response as the client reads it, and holds the caller's permit meanwhile. `None` if too much is unread already.
     pub(crate) async fn apply_memory_and_time_limits(&self, response: Response, caller: Caller) -> Option<Response> {
         let (mut parts, content) = response.into_parts();
-        if let Some(bytes) = streaming_memory_bytes(&parts.extensions)
-            && !content.is_end_stream()
-        {
-            return Some(Response::from_parts(parts, self.spawn_limited_stream_sender(content, bytes, caller)?));
+        if !content.is_end_stream() {
+            if let Some(&LazyBodyMarker(bytes)) = parts.extensions.get() {
+                let room = self.wait_for_lazy_bytes(bytes, &caller).await?;
+                return Some(Response::from_parts(parts, self.spawn_limited_stream_sender(content, room, caller)));
+            }
+            if let Some(&StreamingBodyMarker(bytes)) = parts.extensions.get() {
+                let room = self.try_reserve_bytes(bytes, &caller)?;
+                return Some(Response::from_parts(parts, self.spawn_limited_stream_sender(content, room, caller)));
+            }
         }
 
         // The body is complete in memory. A small one needs no limit.
@@ -75,18 +86,16 @@ impl ResponseLimit {
         Some(Response::from_parts(parts, self.spawn_limited_buffer_sender(content, caller)?))
     }
 
-    /// Reserves `bytes` of memory for a streamed body, and sends it under the time limits.
-    fn spawn_limited_stream_sender(&self, content: Body, bytes: usize, caller: Caller) -> Option<Body> {
+    fn spawn_limited_stream_sender(&self, content: Body, room: Room, caller: Caller) -> Body {
         let Self { throughput, pause_max, .. } = *self;
-        let permits = (self.try_reserve_bytes(bytes, &caller)?, caller);
 
         // Sent from a task of its own: a body is not polled while the connection waits for its client, so it could not time out.
         let (sender, receiver) = mpsc::channel(1);
         cresset_tasks::spawn(async move {
             forward_chunks(content.into_data_stream(), sender, pause_max, |sent| throughput.allowed_time(sent)).await;
-            drop(permits);
+            drop((room, caller));
         });
-        Some(body_from_chunks(receiver, ()))
+        body_from_chunks(receiver, ())
     }
 
     /// Like [`Self::spawn_limited_stream_sender`], for a body that is complete in memory.
@@ -105,20 +114,19 @@ impl ResponseLimit {
         Some(body_from_chunks(receiver, ()))
     }
 
-    fn try_reserve_bytes(&self, bytes: usize, caller: &Caller) -> Option<[OwnedSemaphorePermit; 2]> {
+    fn try_reserve_bytes(&self, bytes: usize, caller: &Caller) -> Option<Room> {
         let bytes = u32::try_from(bytes).ok()?;
         let of_organisation = self.per_organisation.get_or_create(caller.organisation.uuid);
         let own = of_organisation.try_acquire_many_owned(bytes).ok()?;
-        Some([own, self.all.clone().try_acquire_many_owned(bytes).ok()?])
+        Some([own, self.unread.clone().try_acquire_many_owned(bytes).ok()?])
     }
-}
 
-/// The memory to charge for a body that is produced while it is sent; `None` for a complete body.
-fn streaming_memory_bytes(extensions: &Extensions) -> Option<usize> {
-    if let Some(LazyBodyMarker(bytes)) = extensions.get() {
-        return Some(*bytes);
+    async fn wait_for_lazy_bytes(&self, bytes: usize, caller: &Caller) -> Option<Room> {
+        let bytes = u32::try_from(bytes.min(UNREAD_BYTES_PER_ORGANISATION)).ok()?;
+        let of_organisation = self.per_organisation.get_or_create(caller.organisation.uuid);
+        let own = of_organisation.acquire_many_owned(bytes).await.ok()?;
+        Some([own, self.lazy.clone().acquire_many_owned(bytes).await.ok()?])
     }
-    extensions.get::<StreamingBodyMarker>().map(|_| STREAMING_BYTES)
 }
 
 /// Forwards chunks as the client reads them, then the end marker. `time_for` gives the time allowed for a number of bytes,
@@ -301,7 +309,7 @@ mod tests {
     fn streaming() -> (mpsc::Sender<Chunk>, Response) {
         let (writer, chunks) = mpsc::channel(1);
         let mut response = Response::new(body_from_chunks(chunks, ()));
-        response.extensions_mut().insert(StreamingBodyMarker);
+        response.extensions_mut().insert(StreamingBodyMarker(LENGTH));
         (writer, response)
     }
 
@@ -363,6 +371,26 @@ mod tests {
         // Wait until the sending tasks have ended.
         drop(permits.get_or_create(0).acquire_many(9).await);
         assert!(long_response(&limit, &permits).await.is_some(), "room is lost");
+    }
+
+    #[tokio::test]
+    async fn a_lazy_body_waits_for_room_and_takes_none_from_other_responses() {
+        let limit = ResponseLimit { lazy: Arc::new(Semaphore::new(LENGTH)), ..ResponseLimit::new() };
+        let permits = KeyedSemaphore::new(9);
+        let respond = async || {
+            let chunks = stream::repeat_with(|| Ok::<_, axum::Error>(Bytes::from_static(b"abc"))).take(9);
+            let response = (axum::Extension(LazyBodyMarker(LENGTH)), Body::from_stream(chunks)).into_response();
+            let caller = caller(permits.get_or_create(0).acquire_owned().await.unwrap());
+            limit.apply_memory_and_time_limits(response, caller).await.unwrap()
+        };
+
+        let first = respond().await;
+        let mut second = pin!(respond());
+        assert!(futures::FutureExt::now_or_never(second.as_mut()).is_none());
+        assert!(long_response(&limit, &permits).await.is_some());
+
+        assert_eq!(to_bytes(first.into_body(), usize::MAX).await.unwrap().len(), 27);
+        assert_eq!(to_bytes(second.await.into_body(), usize::MAX).await.unwrap().len(), 27);
     }
 
     #[test]
