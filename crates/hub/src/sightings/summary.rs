@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_policy::Obligation;
-use cresset_protocol::ids::{HubId, ObjectUuid};
+use cresset_protocol::ids::{HubId, ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::Marking;
 use cresset_provenance::StoreError;
 
@@ -192,6 +192,11 @@ impl SightingService {
     /// The objects that have any sighting, visible or not, in order. For skipping work; never to be served.
     pub fn list_sighted_objects(&self) -> Result<Vec<ObjectUuid>, StoreError> {
         self.log.store.sightings.sighted_events()
+    }
+
+    /// When an object was last seen, by any sighting, visible or not. For skipping work; never to be served.
+    pub fn find_last_seen(&self, object: &ObjectUuid) -> Result<Option<UnixSeconds>, StoreError> {
+        Ok(super::load_for_event(&self.log.store, object)?.iter().map(|reported| reported.sighting.seen).max())
     }
 
     /// The sightings of an object that the principal's own organisation reported.

@@ -80,6 +80,11 @@ impl SightingCriteria {
         refuse_unknown_parameters(query, |name| PARAMETERS.contains(&name))
     }
 
+    /// No earlier sighting matches.
+    pub fn earliest_time(&self) -> u64 {
+        self.seen.from.unwrap_or(0)
+    }
+
     /// Whether a sighting matches.
     pub fn accept(&self, served: &ServedSighting) -> bool {
         let reporter = &served.reporter;

@@ -1,6 +1,7 @@
 //! Sightings: reported by accounts, passed on by MISP servers, and visible to those who see the attribute.
 
-use std::collections::{HashMap, HashSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use axum::Json;
@@ -13,7 +14,7 @@ use cresset_gateway::{Caller, RESULT_COUNT};
 use cresset_hub::access::SearchTerm;
 use cresset_interop::misp::served::{EventName, portable_uuid};
 use cresset_misp_events::{ServedSighting, SightingCriteria, SightingReport, SightingReportSubject, pushed_sightings};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -293,11 +294,9 @@ async fn find_sightings(
     let started = Instant::now();
     let found = api.run_as_caller(&caller, move |reader| {
         let reader = &choose_sighting_reader(reader, &criteria, is_pull);
-        let collector = SightingCollector { reader, criteria: &criteria, is_pull, sightings: Vec::new(), bytes: 0 };
-        let mut found = collector.collect(context)?;
-
-        found.sort_by_key(|found| std::cmp::Reverse(found.sighting.sighting.seen));
-        Ok(found.into_iter().skip(criteria.page.skipped()).take(criteria.page.taken()).collect::<Vec<_>>())
+        let collector =
+            SightingCollector { reader, criteria: &criteria, is_pull, sightings: BTreeMap::new(), found: 0, bytes: 0 };
+        Ok(Vec::from_iter(collector.collect(context)?.into_values().skip(criteria.page.skipped())))
     });
     let found = found.await?;
 
@@ -322,19 +321,23 @@ fn choose_sighting_reader<'a>(reader: &EventReader<'a>, criteria: &SightingCrite
     }
 }
 
-/// Collects matching sightings event by event, up to the size limit of a response.
+/// The newest first. Those of one second stay in the order in which they were found.
+type SortedSightings = BTreeMap<(Reverse<UnixSeconds>, usize), SightingWithContext>;
+
+/// Collects matching sightings event by event. It keeps those up to the end of the page, within the size limit of a response.
 struct SightingCollector<'r, 'a> {
     reader: &'r EventReader<'a>,
     criteria: &'r SightingCriteria,
     /// The caller is a server that pulls, and gets no drafts.
     is_pull: bool,
-    sightings: Vec<SightingWithContext>,
+    sightings: SortedSightings,
+    found: usize,
     bytes: usize,
 }
 
 impl SightingCollector<'_, '_> {
     /// Collects the sightings of the requested events or attributes, or of all events if none are named.
-    fn collect(mut self, scope: SightingScope) -> Result<Vec<SightingWithContext>> {
+    fn collect(mut self, scope: SightingScope) -> Result<SortedSightings> {
         let reader = self.reader;
         match (scope, &self.criteria.subjects) {
             (SightingScope::Event, Some(events)) => {
@@ -348,13 +351,39 @@ impl SightingCollector<'_, '_> {
                 }
             }
             _ => {
-                for event in reader.list_sighted_events()? {
+                for (last_seen, event) in reader.list_sighted_events()? {
+                    if !self.may_keep(last_seen) {
+                        break;
+                    }
                     self.add_event_sightings(reader, EventName::Uuid(event), None)?;
                 }
             }
         }
 
         Ok(self.sightings)
+    }
+
+    fn count_kept_max(&self) -> usize {
+        self.criteria.page.skipped().saturating_add(self.criteria.page.taken())
+    }
+
+    fn may_keep(&self, seen: UnixSeconds) -> bool {
+        let has_room = self.sightings.len() < self.count_kept_max();
+        let displaces = self.sightings.last_key_value().is_some_and(|((oldest, _), _)| seen > oldest.0);
+        seen.0 >= self.criteria.earliest_time() && (has_room || displaces)
+    }
+
+    fn keep(&mut self, sighting: SightingWithContext) -> Result<()> {
+        self.found += 1;
+        self.bytes += sighting.estimated_bytes();
+        self.sightings.insert((Reverse(sighting.sighting.sighting.seen), self.found), sighting);
+
+        if self.sightings.len() > self.count_kept_max()
+            && let Some((_, oldest)) = self.sightings.pop_last()
+        {
+            self.bytes -= oldest.estimated_bytes();
+        }
+        if self.bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(()) }
     }
 
     /// Adds the sightings of one attribute. Loads only the part of its event that has it.
@@ -396,13 +425,7 @@ impl SightingCollector<'_, '_> {
             let uuid = sighting.sighting.attribute.hyphenated();
             let value = context.values.get(&uuid).cloned().unwrap_or_default();
             let attribute = context.attributes.get(&uuid).cloned();
-            let sighting = SightingWithContext { sighting, value, attribute, event: context.event.clone() };
-
-            self.bytes += sighting.estimated_bytes();
-            self.sightings.push(sighting);
-            if self.bytes > RESPONSE_BYTES_MAX {
-                return Err(ApiError::response_too_long());
-            }
+            self.keep(SightingWithContext { sighting, value, attribute, event: context.event.clone() })?;
         }
 
         // If the client has disconnected, any error will do to stop the search.
@@ -419,7 +442,7 @@ impl SightingCollector<'_, '_> {
         if let Some(attribute) = attribute {
             sightings.retain(|served| served.sighting.attribute == attribute);
         }
-        sightings.retain(|served| self.criteria.accept(served));
+        sightings.retain(|served| self.may_keep(served.sighting.seen) && self.criteria.accept(served));
         Ok(sightings)
     }
 }

@@ -167,12 +167,14 @@ impl EventReader<'_> {
         Ok(served)
     }
 
-    /// The events that have sightings, including hidden ones. Events with a draft come first, as in every list.
-    pub(crate) fn list_sighted_events(&self) -> Result<Vec<ObjectUuid>> {
-        let mut sighted = BTreeSet::from_iter(self.events.sightings.list_sighted_objects()?);
-        let drafts = self.refresh_and_list_own_drafts(&ALL_OBJECTS)?.into_iter().map(|entry| entry.contribution.event);
-        let drafts: Vec<_> = drafts.filter(|event| sighted.remove(event)).collect();
-        Ok(drafts.into_iter().chain(sighted).collect())
+    /// The events that have sightings, including hidden ones, each with the time of its newest. The last seen come first.
+    pub(crate) fn list_sighted_events(&self) -> Result<Vec<(UnixSeconds, ObjectUuid)>> {
+        let mut sighted = Vec::new();
+        for event in self.events.sightings.list_sighted_objects()? {
+            sighted.extend(self.events.sightings.find_last_seen(&event)?.map(|seen| (seen, event)));
+        }
+        sighted.sort_by_key(|(seen, _)| std::cmp::Reverse(*seen));
+        Ok(sighted)
     }
 
     /// When the last visible sighting of an event arrived.
@@ -233,11 +235,7 @@ impl EventReader<'_> {
             }
             Ok(ControlFlow::Continue(()))
         })?;
-        for handle in self.scan_current_versions(&query) {
-            if let Some(event) = reader.load_content(&handle?)? {
-                add_matching_attributes(&event, &mut matches);
-            }
-        }
+        reader.add_published_attributes(&mut matches)?;
 
         // A cancelled search is incomplete, and must not be acted on.
         if self.is_cancelled() {
@@ -245,6 +243,28 @@ impl EventReader<'_> {
         }
         let distinct: BTreeSet<AttributeRef> = matches.into_values().flatten().collect();
         Ok(distinct.into_iter().collect())
+    }
+
+    /// Stops searching for a value once it has its attributes, because a popular one is in thousands of events.
+    fn add_published_attributes(&self, matches: &mut AttributesByValue) -> Result<(), StoreError> {
+        let mut first = Some(*ALL_OBJECTS.start());
+        while let Some(start) = first.take() {
+            let wanted = matches.iter().filter(|(_, attributes)| attributes.len() < ATTRIBUTES_MAX);
+            let terms = Vec::from_iter(wanted.map(|(value, _)| SearchTerm::Exact(value.clone())));
+            if terms.is_empty() {
+                break;
+            }
+
+            let query = Query { terms: vec![terms], uuids: start..=*ALL_OBJECTS.end(), ..Query::default() };
+            for handle in self.scan_current_versions(&query) {
+                let handle = handle?;
+                if self.load_content(&handle)?.is_some_and(|event| add_matching_attributes(&event, matches)) {
+                    first = Some(handle.object.uuid);
+                    break;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Adds a sighting of each attribute; returns those that were added.
@@ -394,8 +414,10 @@ fn resolve_sighted_attributes(event: &EventView, sightings: &mut Vec<(Sighting, 
 /// The attributes found for each searched value, which is in lower case.
 type AttributesByValue = HashMap<String, BTreeSet<AttributeRef>>;
 
-/// Adds each attribute of `event` to the searched values that it has, up to [`ATTRIBUTES_MAX`] for each value.
-fn add_matching_attributes(event: &EventView, matches: &mut AttributesByValue) {
+/// Adds each attribute of `event` to the searched values that it has, up to [`ATTRIBUTES_MAX`] for each value. Returns
+/// whether a value has reached that.
+fn add_matching_attributes(event: &EventView, matches: &mut AttributesByValue) -> bool {
+    let mut has_filled_value = false;
     for portion in event.readable_portions() {
         for (_, fields) in portion.attributes() {
             let text = |key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default();
@@ -405,10 +427,12 @@ fn add_matching_attributes(event: &EventView, matches: &mut AttributesByValue) {
                     && let Some(attribute) = parse_json_uuid(fields.get("uuid"))
                 {
                     attributes.insert(AttributeRef { event: *portion.uuid(), attribute });
+                    has_filled_value |= attributes.len() == ATTRIBUTES_MAX;
                 }
             }
         }
     }
+    has_filled_value
 }
 
 fn collect_attribute_uuids(event: &EventView) -> BTreeSet<ObjectUuid> {

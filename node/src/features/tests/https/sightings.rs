@@ -121,3 +121,56 @@ async fn a_server_pushes_each_sighting_once() {
         assert_eq!(ask(&bench, &misp, &target, body).await.0, status, "{target}");
     }
 }
+
+/// An event with `count` attributes of one value.
+fn repeating(number: usize, value: &str, count: usize) -> Value {
+    let attribute = |position| {
+        let uuid = format!("5f1c2d8e-0d3c-4a3d-9f5e-{number:04}{position:08}");
+        json!({ "uuid": uuid, "type": "domain", "category": "Network activity", "value": value, "comment": uuid })
+    };
+    let mut event = event(&format!("5f1c2d8e-0d3c-4a3d-9f5e-0000000002{number:02}"), "Repeats", "tlp:green");
+    event["Attribute"] = (0..count).map(attribute).collect();
+    event
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_have_the_newest_sightings_of_all_events_in_order() {
+    let bench = Bench::open().await;
+    let key = bench.account(AccountKind::Organisation, &[]);
+    let now = bench.alone.node.services.log.now().0;
+    for (number, ages) in [(1, [50, 10]), (2, [20, 30]), (3, [60, 40])] {
+        bench.publish(repeating(number, &value(number), 1)).await;
+        for age in ages {
+            let report = json!({ "value": value(number), "timestamp": now - age });
+            assert_eq!(ask(&bench, &key, "/sightings/add", report).await.0, StatusCode::OK);
+        }
+    }
+
+    for (search, expected) in [
+        (json!({}), vec![10, 20, 30, 40, 50, 60]),
+        (json!({ "limit": 2, "page": 1 }), vec![10, 20]),
+        (json!({ "limit": 2, "page": 2 }), vec![30, 40]),
+        (json!({ "limit": 4, "page": 2 }), vec![50, 60]),
+        (json!({ "from": now - 30 }), vec![10, 20, 30]),
+    ] {
+        let (_, found) = ask(&bench, &key, "/sightings/restSearch", search.clone()).await;
+        let age = |line: &Value| now - line["Sighting"]["date_sighting"].as_str().unwrap().parse::<u64>().unwrap();
+        assert_eq!(Vec::from_iter(found["response"].as_array().unwrap().iter().map(age)), expected, "{search}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_popular_value_does_not_end_the_search_for_the_others() {
+    let bench = Bench::open().await;
+    let key = bench.account(AccountKind::Organisation, &[]);
+    for (number, value, count) in [(1, value(1), 600), (2, value(1), 600), (3, value(1), 1), (4, value(2), 1)] {
+        bench.publish(repeating(number, &value, count)).await;
+    }
+    assert_eq!(ask(&bench, &key, "/sightings/add", json!({ "values": [value(1), value(2)] })).await.0, StatusCode::OK);
+
+    let (_, found) = ask(&bench, &key, "/sightings/restSearch", json!({})).await;
+    let count = |value: String| {
+        found["response"].as_array().unwrap().iter().filter(|line| line["Sighting"]["value"] == value).count()
+    };
+    assert_eq!((count(value(1)), count(value(2))), (1_000, 1));
+}
