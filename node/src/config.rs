@@ -585,7 +585,10 @@ mod tests {
         let config = Config::parse(&text).unwrap();
         assert_eq!(config.hub.network.networks, HubNetworkConfig::default().networks);
         assert_eq!((config.hub.storage.relay_retention_days, config.hub.storage.relay_bytes), (7, 10 << 30));
-        assert_eq!((config.hub.publish.hold, config.hub.review.due, config.hub.review.units_max), (0, 86_400, 250_000));
+        assert_eq!(
+            (config.hub.publish.hold, config.hub.review.due, config.hub.review.units_max),
+            (0, 86_400, 1_100_000)
+        );
         assert_eq!((config.hub.publish.hold_listed, config.hub.publish.quality), (0, QualityRequirements::default()));
     }
 

@@ -288,13 +288,13 @@ pub struct ReviewConfig {
     /// Seconds after which a review case is overdue.
     #[serde(deserialize_with = "duration::deserialize")]
     pub due: u64,
-    /// Objects of other hubs with more units are held for review.
+    /// Objects of other hubs with more units are held for review. The default admits the largest list, with a tag on each value.
     pub units_max: u64,
 }
 
 impl Default for ReviewConfig {
     fn default() -> Self {
-        Self { due: 24 * 3_600, units_max: 250_000 }
+        Self { due: 24 * 3_600, units_max: 1_100_000 }
     }
 }
 
