@@ -97,6 +97,11 @@ impl Queues {
 
     /// Inbox entries that are due, by log. `limit` applies per log, so that one stalled log cannot block the others.
     pub fn due_inbox(&self, now: UnixSeconds, limit: usize) -> Result<Vec<(LogId, LeafIndex, InboxEntry)>> {
+        // An idle hub asks every second, and must not scan twice for each log.
+        if self.db.count(Cf::Inbox, &[], 1)? == 0 {
+            return Ok(Vec::new());
+        }
+
         let mut out = Vec::new();
         for log in self.logs.logs()? {
             let rows = inbox::scan(&self.db, self.logs.log_number(&log.id)?);

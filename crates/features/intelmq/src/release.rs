@@ -28,7 +28,7 @@ use crate::page::OUTPUT;
 use crate::spool::{BatchGroupKey, SealedEventBatch, Spool, WaitingGroup};
 
 const RETRY_S: u64 = 10;
-/// Polling interval while no batch in the spool is due.
+/// The pause while events wait and no batch is due. Events that come within it after the first share a batch.
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 
 pub(crate) struct SpoolPublisher {
@@ -51,12 +51,14 @@ impl SpoolPublisher {
 
     /// Publishes batches as they become due. `stop` takes effect only between two batches.
     pub(crate) async fn publish_until_stopped(&self, stop: CancellationToken) {
-        let mut job = self.context.hub.create_job("IntelMQ events");
+        let mut job = self.context.hub.create_job("IntelMQ events").woken_by(&self.spool.added).gathering(IDLE_PAUSE);
         while !stop.is_cancelled() {
             let (next, failure) = match self.publish_next_batch().await {
                 Ok(was_due) => {
-                    let next = if was_due { Next::Now } else { Next::After(IDLE_PAUSE) };
-                    (next, self.state.lock().await.failed.values().next().map(|(_, error)| error.clone()))
+                    let failure = self.state.lock().await.failed.values().next().map(|(_, error)| error.clone());
+                    let is_idle = failure.is_none() && block_in_place(|| self.spool.is_empty()).unwrap_or(false);
+                    let pause = if is_idle { Next::Notice } else { Next::After(IDLE_PAUSE) };
+                    (if was_due { Next::Now } else { pause }, failure)
                 }
                 Err(error) => (Next::After(Duration::from_secs(RETRY_S)), Some(error.into())),
             };

@@ -98,11 +98,17 @@ pub(crate) struct Spool {
     index: parking_lot::Mutex<Option<SpoolIndex>>,
     /// Held for reading while chunks are stored but not yet indexed.
     adding: parking_lot::RwLock<()>,
+    pub(crate) added: tokio::sync::Notify,
 }
 
 impl Spool {
     pub(crate) fn new(stored: DocumentQueue) -> Self {
-        Self { stored, index: parking_lot::Mutex::default(), adding: parking_lot::RwLock::default() }
+        Self {
+            stored,
+            index: parking_lot::Mutex::default(),
+            adding: parking_lot::RwLock::default(),
+            added: tokio::sync::Notify::new(),
+        }
     }
 
     /// Atomically and durably stores one account's chunks, given as (group, event count, text).
@@ -124,7 +130,13 @@ impl Spool {
         // Write outside the index lock, so that concurrent requests can share a sync.
         let numbers = self.stored.push_all(new)?;
         let added = numbers.into_iter().zip(described);
-        Ok(self.with_index(|index| added.for_each(|(number, (group, chunk))| index.add(group, number, chunk)))?)
+        self.with_index(|index| added.for_each(|(number, (group, chunk))| index.add(group, number, chunk)))?;
+        self.added.notify_one();
+        Ok(())
+    }
+
+    pub(crate) fn is_empty(&self) -> Result<bool, StoreError> {
+        self.with_index(|index| index.open.is_empty() && index.sealed.is_empty())
     }
 
     /// The batches that are sealed and not yet removed, oldest first.

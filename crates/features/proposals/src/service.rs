@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cresset_api::routes::run_blocking;
@@ -29,6 +28,7 @@ use cresset_protocol::membership::welcome::CertificateDer;
 use cresset_tasks::JoinSetExt;
 use data_encoding::HEXLOWER;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
@@ -45,7 +45,7 @@ pub struct ProposalService {
     policy: Arc<PolicyService>,
     rows: TableRows,
     state: Mutex<State>,
-    generation: AtomicU64,
+    changed: watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -68,13 +68,8 @@ impl ProposalService {
             policy: hub.policy.clone(),
             rows: GatewayStorage::from_hub(hub).open(Table::Proposals),
             state: Mutex::default(),
-            generation: AtomicU64::new(0),
+            changed: watch::Sender::new(()),
         }
-    }
-
-    /// Increases whenever the parts should be compared with those of the peers.
-    fn generation(&self) -> u64 {
-        self.generation.load(Ordering::SeqCst)
     }
 
     fn connected_hubs(&self) -> BTreeSet<HubId> {
@@ -212,7 +207,7 @@ impl ProposalService {
         state.verified = Some((verifier.snapshot.clone(), verifier.now));
 
         // Makes the peer tasks compare their parts again.
-        self.generation.fetch_add(1, Ordering::SeqCst);
+        self.changed.send_replace(());
         Ok(verifier)
     }
 
@@ -237,7 +232,7 @@ impl ProposalService {
         self.rows.commit_changes(removed.chain(added))?;
 
         state.saved = open;
-        self.generation.fetch_add(1, Ordering::SeqCst);
+        self.changed.send_replace(());
         Ok(())
     }
 
@@ -329,18 +324,17 @@ pub(crate) async fn run_peer_exchanges(service: Arc<ProposalService>) {
 }
 
 async fn keep_peer_in_sync(service: Arc<ProposalService>, hub: HubId) {
-    let mut exchanged = None;
+    let mut changes = service.changed.subscribe();
     loop {
-        let generation = Some(service.generation());
-        if exchanged != generation {
-            match exchange_proposal_documents_with_peer(&service, hub).await {
-                Ok(()) => exchanged = generation,
-                Err(error) => {
-                    tracing::debug!(%hub, %error, "cannot exchange proposals with a peer; retrying");
-                    sleep(POLL_PERIOD).await;
-                }
-            }
+        changes.mark_unchanged();
+        if let Err(error) = exchange_proposal_documents_with_peer(&service, hub).await {
+            tracing::debug!(%hub, %error, "cannot exchange proposals with a peer; retrying");
+            sleep(POLL_PERIOD).await;
+            continue;
         }
+
+        // The service has the sender, so this cannot fail.
+        let _ = changes.changed().await;
         sleep(BATCH_PERIOD).await;
     }
 }

@@ -7,6 +7,7 @@ use axum::Router;
 use cresset_api::{ApiError, Call, Operation, Routes};
 use cresset_gateway::accounts::Accounts;
 use cresset_gateway::{ErrorFormat, GatewayContext, HubFeature, HubInfo, TargetStatus, connector};
+use cresset_hub::access::AccessService;
 use cresset_hub::error::ServiceError;
 use cresset_hub::jobs::Next;
 use cresset_tasks::block_in_place;
@@ -21,8 +22,10 @@ use crate::client::{Poller, ScheduledPoller, SourceConfig, SourceList, SourceSta
 use crate::read::StixRepository;
 use crate::write::TaxiiWriter;
 
-/// Interval for polling the change feed. Requests also catch up on it, so this only reduces their latency.
-const UPKEEP_PAUSE: Duration = Duration::from_secs(1);
+/// Requests also catch up on the change feed, so following it only reduces their latency.
+const GATHER_PAUSE: Duration = Duration::from_secs(1);
+/// How often the ends of embargoes, old statuses and removed accounts are looked for.
+const UPKEEP_PAUSE: Duration = Duration::from_secs(5);
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 const IDLE_CLIENTS_PAUSE: Duration = Duration::from_secs(6 * 3_600);
 
@@ -30,6 +33,7 @@ const IDLE_CLIENTS_PAUSE: Duration = Duration::from_secs(6 * 3_600);
 pub struct TaxiiGateway {
     pub(crate) server: Arc<TaxiiServerState>,
     pub(crate) pollers: Vec<Arc<Poller>>,
+    access: Arc<AccessService>,
     accounts: Arc<Accounts>,
     hub: HubInfo,
 }
@@ -41,6 +45,7 @@ impl TaxiiGateway {
         let writer = Arc::new(TaxiiWriter::new(context, library.clone()));
         let pollers = sources.iter().map(|source| Arc::new(Poller::new(source.clone(), context, writer.clone())));
         Self {
+            access: context.access.clone(),
             accounts: context.accounts.clone(),
             hub: context.hub.clone(),
             pollers: pollers.collect(),
@@ -75,13 +80,14 @@ impl TaxiiGateway {
 
     async fn run_maintenance(&self) {
         let TaxiiServerState { repository, statuses, .. } = &*self.server;
-        let job = self.hub.create_job("TAXII collections");
-        job.run(Next::After(FAILURE_PAUSE), || {
-            statuses.remove_expired()?;
-            let has_more = repository.timeline.process_next_changes()?;
-            Ok(if has_more { Next::Now } else { Next::After(UPKEEP_PAUSE) })
-        })
-        .await;
+        let job = self.hub.create_job("TAXII collections").watching(self.access.subscribe_to_commits());
+        job.gathering(GATHER_PAUSE)
+            .run(Next::After(FAILURE_PAUSE), || {
+                statuses.remove_expired()?;
+                let has_more = repository.timeline.process_next_changes()?;
+                Ok(if has_more { Next::Now } else { Next::NoticeOrAfter(UPKEEP_PAUSE) })
+            })
+            .await;
     }
 }
 

@@ -1,8 +1,9 @@
 //! Detects and reports stored data that this hub cannot decrypt.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use cresset_provenance::unreadable::UnreadableCounts;
 use cresset_provenance::{Store, StoreError};
@@ -14,7 +15,7 @@ use crate::parallel::set_idle_priority;
 /// Advice to the operator about unreadable data.
 pub const REMEDY: &str = "stop the hub, move db/ and erase/ aside and `cresset hub restore` a backup from before the loss; without \
                                  one, `cresset log fsck --repair` gets back what other hubs keep (docs/guides/recovery.md)";
-/// How often the files of `erase/` are listed.
+/// How often `erase/` is checked for a change.
 const PERIOD: Duration = Duration::from_secs(2);
 /// Unreadable objects are checked again after this time, since they may have been deleted.
 const RECHECK_PERIOD: Duration = Duration::from_secs(60);
@@ -46,13 +47,23 @@ pub async fn watch_for_lost_data(store: Arc<Store>, keys: PathBuf, checked: ones
     }
 }
 
-async fn wait_for_lost_file(keys: &Path, mut files: Vec<PathBuf>) {
+async fn wait_for_lost_file(keys: &Path, mut files: HashSet<PathBuf>) {
+    let mut listed_change = None;
     loop {
         tokio::time::sleep(PERIOD).await;
+
+        // A hub may have tens of thousands of files, so they are listed only after a change of the directory.
+        let change = keys.metadata().and_then(|directory| directory.modified()).ok();
+        if change.is_some() && change == listed_change {
+            continue;
+        }
+
         let before = std::mem::replace(&mut files, list_key_files(keys));
-        if before.iter().any(|file| !files.contains(file)) {
+        if !before.is_subset(&files) {
             return;
         }
+        // File times are coarse, so a further change may still get the same one.
+        listed_change = change.filter(|time| SystemTime::now().duration_since(*time).is_ok_and(|age| age >= PERIOD));
     }
 }
 
@@ -97,7 +108,7 @@ fn log_unreadable_data(unreadable: UnreadableCounts) {
 }
 
 /// Lists the key files, skipping temporary files, which have an extension.
-fn list_key_files(keys: &Path) -> Vec<PathBuf> {
+fn list_key_files(keys: &Path) -> HashSet<PathBuf> {
     let files = std::fs::read_dir(keys).into_iter().flatten().flatten().map(|entry| entry.path());
     files.filter(|path| path.extension().is_none()).collect()
 }

@@ -30,8 +30,10 @@ use crate::withdrawal::{Class, DestructionOutcome, LocalWithdrawalRequest, Withd
 const BATCH: usize = 256;
 /// Pause before an object is tried again, because of a legal hold or an error.
 const RETRY_S: u64 = 60;
-/// How often new versions and the schedule are checked. An idle check reads three rows.
-const TICK: Duration = Duration::from_secs(1);
+/// New versions are scheduled together after this pause.
+const GATHER_PAUSE: Duration = Duration::from_secs(1);
+/// How soon a jump of the clock is noticed.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// Enforces destroy-by times.
 pub struct RetentionService {
@@ -49,9 +51,14 @@ impl RetentionService {
     }
 
     pub(crate) async fn run_expiry_loop(self: Arc<Self>, job: Job<'_>) {
+        let job = job.watching(self.publisher.catalog().subscribe()).gathering(GATHER_PAUSE);
         job.run(Next::After(Duration::from_secs(RETRY_S)), || {
-            let has_more = self.schedule_and_destroy_due()?;
-            Ok(if has_more { Next::Now } else { Next::After(TICK) })
+            if self.schedule_and_destroy_due()? {
+                return Ok(Next::Now);
+            }
+            let first = self.load_due_rows(UnixSeconds(u64::MAX), 1)?.pop();
+            let deadline = first.and_then(|name| Some(parse_schedule_key(&name)?.0));
+            Ok(Next::notice_or_deadline(deadline, self.publisher.log().confirmed_now(), PAUSE_MAX))
         })
         .await;
     }

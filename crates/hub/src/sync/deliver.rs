@@ -71,6 +71,11 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>, job: Job<'_>) {
         }
         connected = hubs;
 
+        // After an error, each sender finds and reports it.
+        if block_in_place(|| sync.store.queues.delivery_count(1)).is_ok_and(|count| count == 0) {
+            continue;
+        }
+
         for &hub in &connected {
             // Wait for a third hub to confirm the membership: the recipient may have been suspended while this hub was down.
             if !skip_confirmation && !sync.membership.is_confirmed_by_other_than(&hub) {

@@ -97,13 +97,14 @@ pub(crate) async fn run_patch_expansion(sync: Arc<Replicator>, job: Job<'_>) {
     let mut tasks = JoinSet::<()>::new();
 
     let mut job = job.woken_by(&sync.ingest.patch_arrived);
+    let mut has_retries = true;
     loop {
-        // Wake up when a patch arrives, and after each tick for the retries.
-        job.wait(Next::NoticeOrAfter(TICK)).await;
+        job.wait(if has_retries { Next::NoticeOrAfter(TICK) } else { Next::Notice }).await;
         resume_worker_panic(&mut tasks);
 
         let logs = block_in_place(|| WaitingPatch::list_logs(&sync.store));
         job.record(logs.as_ref().map(drop));
+        has_retries = !logs.as_ref().is_ok_and(|logs| logs.is_empty());
         if sync.log.disk.is_full() {
             continue;
         }
