@@ -4,6 +4,8 @@ usage: smtp_server.py PORT starttls|tls|none    in a directory with server.pem, 
 
 It prints its port once it listens, and ends when its standard input closes. It has no mailbox named `unknown`.
 If there is a clients.pem, it demands a client certificate from that authority. It accepts the file `token` for XOAUTH2.
+It offers SMTPUTF8 if there is a file `smtputf8`, and answers MAIL with 421 while there is a file `busy`.
+It stores a mail to `slow` and answers once there is a file `scanned`; it stores one to `mute` and hangs up.
 """
 
 import asyncio
@@ -24,13 +26,19 @@ class Handler:
         expected = b"user=hub\x01auth=Bearer " + Path("token").read_bytes() + b"\x01\x01"
         return AuthResult(success=base64.b64decode(arguments[1]) == expected, handled=False)
 
+    async def handle_MAIL(self, _server: Any, _session: Any, envelope: Any, address: str, _options: Any) -> str:
+        if Path("busy").exists():
+            return "421 4.4.2 too many messages"
+        envelope.mail_from = address
+        return "250 OK"
+
     async def handle_RCPT(self, _server: Any, _session: Any, envelope: Any, address: str, _options: Any) -> str:
         if address.startswith("unknown@"):
             return "550 5.1.1 no such mailbox"
         envelope.rcpt_tos.append(address)
         return "250 OK"
 
-    async def handle_DATA(self, _server: Any, session: Any, envelope: Any) -> str:
+    async def handle_DATA(self, server: Any, session: Any, envelope: Any) -> str:
         message = email.message_from_bytes(envelope.original_content, policy=email.policy.default)
         record = {
             "to": envelope.rcpt_tos,
@@ -39,6 +47,10 @@ class Handler:
             "body": message.get_content().replace("\r\n", "\n"),
         }
         store(record)
+        while envelope.rcpt_tos[0].startswith("slow@") and not Path("scanned").exists():
+            await asyncio.sleep(0.05)
+        if envelope.rcpt_tos[0].startswith("mute@"):
+            server.transport.abort()
         return "250 OK"
 
 
@@ -62,6 +74,7 @@ async def serve(port: int, security: str) -> None:
         return SMTP(
             Handler(),
             hostname="mail.example",
+            enable_SMTPUTF8=Path("smtputf8").exists(),
             tls_context=tls if security == "starttls" else None,
             require_starttls=security == "starttls",
             authenticator=authenticate,

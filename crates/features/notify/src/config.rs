@@ -387,7 +387,7 @@ impl ChannelConfig {
     }
 
     fn parse_mailbox(&self, key: &'static str, text: &str) -> Result<Mailbox, ConfigError> {
-        text.parse().map_err(|_| self.setting_error(key, format!("invalid address `{}`", text.escape_debug())))
+        parse_mailbox(text).ok_or_else(|| self.setting_error(key, format!("invalid address `{}`", text.escape_debug())))
     }
 
     pub(crate) fn subscription(&self) -> Subscription {
@@ -433,6 +433,16 @@ impl fmt::Display for Destination {
             }
         }
     }
+}
+
+/// Writes a domain outside ASCII as `xn--…` (RFC 5890), which every mail server takes.
+fn parse_mailbox(text: &str) -> Option<Mailbox> {
+    let mut mailbox: Mailbox = text.parse().ok()?;
+    let domain = mailbox.email.domain();
+    if !domain.is_ascii() {
+        mailbox.email = format!("{}@{}", mailbox.email.user(), Host::parse(domain).ok()?).parse().ok()?;
+    }
+    Some(mailbox)
 }
 
 fn deserialize_tlp<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Tlp, D::Error> {

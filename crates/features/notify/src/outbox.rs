@@ -1,5 +1,6 @@
 //! A channel's queue of pending notifications, and its collectors' state. Neither contains object content.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use cresset_gateway::connector::ConnectorHandle;
@@ -58,6 +59,9 @@ pub(crate) struct OutboxEntry {
     pub(crate) delivery: String,
     pub(crate) item: OutboxItem,
     pub(crate) accepted: Vec<String>,
+    /// The recipient of each copy that was sent in full, and that the server neither accepted nor rejected.
+    #[serde(default)]
+    pub(crate) unanswered: Vec<String>,
 }
 
 /// A row of a collector's state, or its removal.
@@ -107,7 +111,7 @@ impl Outbox {
                 OutboxItem::Alert { .. } | OutboxItem::Overdue { .. } | OutboxItem::Warning(_)
             ));
             let position = format!("{priority}-{now:020}-{number:06}-{delivery}");
-            let entry = OutboxEntry { position, delivery, item, accepted: Vec::new() };
+            let entry = OutboxEntry { position, delivery, item, accepted: Vec::new(), unanswered: Vec::new() };
             state.push(encode_state_row(format!("{QUEUE}{}", entry.position), &entry));
         }
 
@@ -119,15 +123,19 @@ impl Outbox {
         Ok(())
     }
 
-    pub(crate) fn load_first_dropping_unreadable(&self) -> Result<Option<OutboxEntry>, ServiceError> {
-        while let Some((position, bytes)) = self.rows.read_range(QUEUE, "", 1)?.pop() {
+    /// The first entry that is not at one of the positions in `skipped`. Drops entries that are unreadable.
+    pub(crate) fn load_first(&self, skipped: &BTreeSet<String>) -> Result<Option<OutboxEntry>, ServiceError> {
+        loop {
+            let mut rows = self.rows.read_range(QUEUE, "", skipped.len() + 1)?.into_iter();
+            let Some((position, bytes)) = rows.find(|(position, _)| !skipped.contains(position)) else {
+                return Ok(None);
+            };
             if let Ok(entry) = serde_json::from_slice(&bytes) {
                 return Ok(Some(entry));
             }
             tracing::error!("dropping an unreadable queued notification");
             self.remove(&position)?;
         }
-        Ok(None)
     }
 
     pub(crate) fn update(&self, entry: &OutboxEntry) -> Result<(), ServiceError> {

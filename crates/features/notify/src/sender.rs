@@ -1,5 +1,6 @@
 //! The connector that empties a channel's outbox.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,19 +8,33 @@ use cresset_gateway::connector::{self, Connector, StepProgress, StepTrigger};
 use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_tasks::block_in_place;
-use tokio::time::Instant;
+use futures::future::BoxFuture;
+use futures::stream::{self, FuturesUnordered, StreamExt};
+use tokio::time::{Instant, timeout};
 
 use crate::channel::{Channel, ChannelSlot, DEFERRAL_S};
 use crate::compose::compose_notice;
 use crate::notice::Notice;
 use crate::outbox::{OutboxEntry, OutboxItem, PassedWarning, encode_state_row, generate_delivery_id};
-use crate::transport::DeliveryError::{Rejected, Unavailable};
+use crate::transport::DeliveryError::{Rejected, Unanswered, Unavailable};
 use crate::transport::{DeliveryError, Transport};
+
+/// How long an entry holds up the next. Entries thus keep their order, unless the server is slow.
+const TURN: Duration = Duration::from_secs(5);
+/// Maximum entries that wait for a slow server at once.
+const DELIVERIES_MAX: usize = 16;
+/// Maximum recipients of an entry that are served at once. Exchange Online allows three connections.
+const SESSIONS_MAX: usize = 3;
+/// A recipient gets no further copy after this many that the server took without an answer.
+const UNANSWERED_COPIES_MAX: usize = 3;
 
 pub(crate) struct OutboxSender {
     slot: Arc<ChannelSlot>,
     /// Reset after a failure, so that the next step rereads the password and certificates, which the operator may have fixed.
-    transport: Option<Transport>,
+    transport: Option<Arc<Transport>>,
+    /// The entries that are being sent, and their positions in the queue.
+    deliveries: FuturesUnordered<BoxFuture<'static, (Result<(), DeliveryError>, OutboxEntry)>>,
+    positions: BTreeSet<String>,
     /// The earliest time at which rejected entries are retried.
     requeue_at: Instant,
 }
@@ -32,19 +47,24 @@ impl Connector for OutboxSender {
 
 impl OutboxSender {
     pub(crate) fn new(slot: Arc<ChannelSlot>) -> Self {
-        Self { slot, transport: None, requeue_at: Instant::now() }
+        Self {
+            slot,
+            transport: None,
+            deliveries: FuturesUnordered::new(),
+            positions: BTreeSet::new(),
+            requeue_at: Instant::now(),
+        }
     }
 
-    /// Sends one entry at a time, so that a new alert can overtake queued entries.
+    /// Begins one entry at a time, so that a new alert can overtake queued entries.
     async fn send_next(&mut self, trigger: StepTrigger) -> Result<StepProgress, DeliveryError> {
-        let current = self.slot.current();
-        let channel = &*current;
+        let channel = self.slot.current();
         let outbox = &channel.outbox;
 
         // The transport is put back only on success. After a failure, the password and certificates are read again.
         let transport = match self.transport.take() {
             Some(transport) => transport,
-            None => block_in_place(|| Transport::open(&channel.config))?,
+            None => Arc::new(block_in_place(|| Transport::open(&channel.config))?),
         };
 
         // Do not requeue on a wake-up, because the old entries would delay the new one.
@@ -53,22 +73,25 @@ impl OutboxSender {
             self.requeue_at = Instant::now() + Duration::from_secs(DEFERRAL_S);
         }
 
-        let mut progress = StepProgress::Idle;
-        if let Some(mut entry) = block_in_place(|| outbox.load_first_dropping_unreadable())? {
-            match deliver_entry(channel, &transport, &mut entry).await {
-                Ok(()) => block_in_place(|| outbox.remove(&entry.position))?,
-
-                // The server works, so set this entry aside and go on with the others.
-                Err(Rejected(error)) => {
-                    tracing::warn!(channel = channel.config.name, error, "a notification was rejected; retrying later");
-                    block_in_place(|| outbox.defer(&entry))?;
-                    channel.record_rejection(error);
-                }
-                Err(failure) => return Err(failure),
-            }
-
-            progress = StepProgress::More;
+        if self.deliveries.len() < DELIVERIES_MAX
+            && let Some(mut entry) = block_in_place(|| outbox.load_first(&self.positions))?
+        {
+            let channel = channel.clone();
+            let transport = transport.clone();
+            self.positions.insert(entry.position.clone());
+            self.deliveries
+                .push(Box::pin(async move { (deliver_entry(&channel, &transport, &mut entry).await, entry) }));
         }
+
+        let progress = match timeout(TURN, self.deliveries.next()).await {
+            Ok(Some((outcome, entry))) => {
+                self.positions.remove(&entry.position);
+                block_in_place(|| settle_entry(&channel, &entry, outcome))?;
+                StepProgress::More
+            }
+            Ok(None) => StepProgress::Idle,
+            Err(_) => StepProgress::Postponed(Duration::ZERO),
+        };
 
         if outbox.backlog() == 0 {
             channel.clear_rejections();
@@ -76,6 +99,27 @@ impl OutboxSender {
         self.transport = Some(transport);
         Ok(progress)
     }
+}
+
+/// Removes an entry that is done, and sets aside one that was rejected. After an outage, it stays in the queue.
+fn settle_entry(
+    channel: &Channel,
+    entry: &OutboxEntry,
+    outcome: Result<(), DeliveryError>,
+) -> Result<(), DeliveryError> {
+    match outcome {
+        Ok(()) => {
+            record_warning_outcome(channel, entry, None)?;
+            channel.outbox.remove(&entry.position)?;
+        }
+        Err(Rejected(error) | Unanswered(error)) => {
+            tracing::warn!(channel = channel.config.name, error, "a notification was not accepted; setting it aside");
+            channel.outbox.defer(entry)?;
+            channel.record_rejection(error);
+        }
+        outage => return outage,
+    }
+    Ok(())
 }
 
 /// Sends a test message to every recipient, and records the outcome in the channel's health.
@@ -99,41 +143,47 @@ async fn send_test(channel: &Channel) -> Result<(), DeliveryError> {
 
 /// Composes the notice for a queued `entry`, and sends it to the recipients that have not yet accepted it.
 ///
-/// Succeeds without sending if the notice has become obsolete. If sending fails, the last failure is returned.
+/// Succeeds without sending if the notice has become obsolete. Of several failures, an outage is returned.
 async fn deliver_entry(channel: &Channel, transport: &Transport, entry: &mut OutboxEntry) -> Result<(), DeliveryError> {
     let Some(notice) = block_in_place(|| compose_notice(&channel.config, &channel.sources, &entry.item))? else {
-        return Ok(block_in_place(|| record_warning_outcome(channel, entry, None))?);
+        return Ok(());
     };
 
     // What leaves the organisation must wait while the hub has stopped sharing, as in an emergency stop.
     check_may_send(channel, &entry.item)?;
 
     // A notice for one organisation has its own address, which replaces the channel's recipients.
-    let recipients = match &notice.to {
+    let mut recipients = match &notice.to {
         Some(address) => vec![address.clone()],
         None => transport.recipients(),
     };
+    recipients.retain(|recipient| {
+        let copies = entry.unanswered.iter().filter(|other| *other == recipient).count();
+        copies < UNANSWERED_COPIES_MAX && !entry.accepted.contains(recipient)
+    });
+
+    let delivery = entry.delivery.clone();
+    let send = |recipient: String| async { (transport.send(&recipient, &delivery, &notice).await, recipient) };
+    let mut results = stream::iter(recipients).map(send).buffer_unordered(SESSIONS_MAX);
 
     let mut outcome = Ok(());
-    for recipient in recipients {
-        if entry.accepted.contains(&recipient) {
-            continue;
-        }
-        match transport.send(&recipient, &entry.delivery, &notice).await {
-            Ok(()) => block_in_place(|| {
-                record_warning_outcome(channel, entry, Some(&notice))?;
-                // Store this at once, so that a retry skips this recipient.
-                entry.accepted.push(recipient);
-                channel.outbox.update(entry)?;
-                channel.record_success()
-            })?,
-
-            // A rejection concerns only this recipient. Any other failure would affect the rest too.
-            Err(failure @ Rejected(_)) => outcome = Err(failure),
-            Err(failure) => {
-                outcome = Err(failure);
-                break;
+    while let Some((result, recipient)) = results.next().await {
+        // Store each result at once, so that a retry knows who has the notice.
+        block_in_place(|| {
+            match result {
+                Ok(()) => {
+                    record_warning_outcome(channel, entry, Some(&notice))?;
+                    entry.accepted.push(recipient);
+                    channel.record_success()?;
+                }
+                Err(Unanswered(_)) => entry.unanswered.push(recipient),
+                Err(_) => return Ok(()),
             }
+            channel.outbox.update(entry)
+        })?;
+
+        if result.is_err() && matches!(outcome, Ok(()) | Err(Rejected(_) | Unanswered(_))) {
+            outcome = result;
         }
     }
 

@@ -18,13 +18,12 @@ use cresset_hub::text::escape_untrusted;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use data_encoding::{BASE64, BASE64_NOPAD};
-use lettre::address::Envelope;
-use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::transport::smtp::Error as SmtpError;
 use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS, Mechanism};
 use lettre::transport::smtp::client::{CertificateStore, Identity, SmtpConnection, TlsParameters};
-use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
+use lettre::transport::smtp::extension::{ClientId, Extension, MailBodyParameter, MailParameter};
 use lettre::{Address, Message};
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
@@ -33,7 +32,7 @@ use serde_json::{Value, json};
 use thiserror::Error;
 use url::Url;
 
-use self::DeliveryError::{Rejected, Throttled, Unavailable};
+use self::DeliveryError::{Rejected, Throttled, Unanswered, Unavailable};
 use crate::config::{ChannelConfig, ConfigError, Destination, KEY_COMMAND, MailRoute, SmtpSecurity, WebhookFormat};
 use crate::notice::Notice;
 
@@ -86,6 +85,9 @@ pub(crate) enum DeliveryError {
     /// The server works, and rejects this message or recipient.
     #[error("{0}")]
     Rejected(String),
+    /// The server got the message and did not answer, so it may have passed it on.
+    #[error("{0}")]
+    Unanswered(String),
     #[error(transparent)]
     Outbound(#[from] OutboundError),
     #[error(transparent)]
@@ -111,9 +113,11 @@ impl DeliveryError {
     }
 }
 
-/// Timeout for connecting to the mail server, and for each SMTP reply.
+/// Timeout for connecting to the mail server, and for each reply to a command.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
-const SESSION_TIMEOUT: Duration = Duration::from_secs(120);
+/// The server may scan a mail before it accepts it (RFC 5321 section 4.5.3.2.6).
+const ACCEPTANCE_TIMEOUT: Duration = Duration::from_mins(10);
+const SESSION_TIMEOUT: Duration = Duration::from_mins(15);
 const QUOTE_CHARS_MAX: usize = 200;
 
 pub(crate) struct Mailer {
@@ -174,9 +178,9 @@ impl Mailer {
             addresses.retain(|address| address.ip().is_loopback());
         }
 
-        let Some(message) = self.build_message(recipient, delivery, notice) else {
-            return Err(Rejected(format!("cannot compose a mail to {recipient}")));
-        };
+        let invalid = || Rejected(format!("cannot compose a mail to {recipient}; check that address"));
+        let recipient: Address = recipient.parse().map_err(|_| invalid())?;
+        let message = self.build_message(&recipient, delivery, notice).ok_or_else(invalid)?.formatted();
 
         // Get the credentials first: for OAuth, that may mean fetching a token.
         let login = match &self.login {
@@ -190,9 +194,14 @@ impl Mailer {
 
         // The SMTP client blocks, so the session runs on another thread.
         let mailer = self.clone();
-        let recipient = recipient.to_owned();
         let session = cresset_tasks::spawn_blocking(move || {
-            send_mail_and_close(mailer.connect_and_authenticate(&addresses, login)?, &message, &recipient)
+            let mut connection = mailer.connect_and_authenticate(&addresses, login)?;
+            let outcome = send_mail(&mut connection, &mailer.route.from.email, &recipient, &message);
+
+            // The reply to QUIT changes nothing, so it is not worth a long wait.
+            let _ = connection.set_timeout(Some(REPLY_TIMEOUT));
+            connection.abort();
+            outcome
         });
 
         // Three things can fail, in this order: the time limit, the thread, and the session itself.
@@ -200,15 +209,13 @@ impl Mailer {
         outcome.map_err(|error| Unavailable(error.to_string()))?
     }
 
-    fn build_message(&self, recipient: &str, delivery: &str, notice: &Notice) -> Option<Message> {
+    fn build_message(&self, recipient: &Address, delivery: &str, notice: &Notice) -> Option<Message> {
         let MailRoute { from, to, .. } = &self.route;
-        let envelope = Envelope::new(Some(from.email.clone()), vec![recipient.parse::<Address>().ok()?]).ok()?;
 
         // RFC 3834: out-of-office replies are not wanted.
         let automatic = HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
         let builder = Message::builder()
             .from(from.clone())
-            .envelope(envelope)
             .subject(notice.subject())
             .message_id(Some(format!("<{delivery}@{}>", from.email.domain())))
             .header(ContentType::TEXT_PLAIN)
@@ -216,10 +223,10 @@ impl Mailer {
             .raw_header(automatic);
 
         let body = format!("{}\n\n{}\n\n-- \nCresset at {}\n", notice.headline(), notice.render_body(), notice.hub);
-        let to = match &notice.to {
-            Some(own) => vec![Mailbox::new(None, own.parse().ok()?)],
-            None => to.clone(),
-        };
+        let mut to = if notice.to.is_some() { vec![recipient.clone().into()] } else { to.clone() };
+
+        // Another recipient's address outside ASCII would make this mail need SMTPUTF8 too.
+        to.retain(|mailbox| mailbox.email == *recipient || mailbox.email.user().is_ascii());
         to.into_iter().fold(builder, |builder, mailbox| builder.to(mailbox)).body(body).ok()
     }
 
@@ -265,22 +272,41 @@ impl Mailer {
     }
 }
 
-/// Sends one mail over an open session, and closes that. Blocks.
-fn send_mail_and_close(
-    mut connection: SmtpConnection,
-    message: &Message,
-    recipient: &str,
+/// Sends one mail over an open session. Blocks. Unlike lettre's `send`, it knows at which step the server fell silent.
+fn send_mail(
+    connection: &mut SmtpConnection,
+    from: &Address,
+    recipient: &Address,
+    message: &[u8],
 ) -> Result<(), DeliveryError> {
-    connection.send(message.envelope(), &message.formatted()).map_err(|error| match error.status() {
-        Some(_) => Rejected(format!("the mail server rejects mail to {recipient}: {}", format_smtp_error(&error))),
-        None => {
-            Unavailable(format!("the connection to the mail server was interrupted: {}", format_smtp_error(&error)))
+    // Only addresses are written outside ASCII. Servers need not take those (RFC 6531).
+    let mut parameters = Vec::new();
+    if !message.is_ascii() {
+        if !connection.server_info().supports_feature(Extension::SmtpUtfEight) {
+            let reason =
+                format!("the mail server lacks SMTPUTF8 for mail from {from} to {recipient}; use ASCII addresses");
+            return Err(Rejected(reason));
         }
-    })?;
+        parameters = vec![MailParameter::SmtpUtfEight, MailParameter::Body(MailBodyParameter::EightBitMime)];
+    }
 
-    // The server has accepted the mail, so its reply to QUIT does not matter.
-    connection.abort();
-    Ok(())
+    let failure = |error: SmtpError, if_silent: fn(String) -> DeliveryError| {
+        let cause = format_smtp_error(&error);
+        match error.status().map(u16::from) {
+            // The server is shutting down or limits this client (RFC 5321 section 3.8). Exchange also uses 432 for that.
+            Some(421 | 432) => Unavailable(format!("the mail server takes no mail at the moment: {cause}")),
+            Some(_) => Rejected(format!("the mail server rejects mail to {recipient}: {cause}")),
+            None => if_silent(format!("the mail server did not answer for mail to {recipient}: {cause}")),
+        }
+    };
+
+    connection.command(Mail::new(Some(from.clone()), parameters)).map_err(|error| failure(error, Unavailable))?;
+    connection.command(Rcpt::new(recipient.clone(), Vec::new())).map_err(|error| failure(error, Rejected))?;
+    connection.command(Data).map_err(|error| failure(error, Unavailable))?;
+
+    // This fails only for a closed socket, which the next step reports.
+    let _ = connection.set_timeout(Some(ACCEPTANCE_TIMEOUT));
+    connection.message(message).map(drop).map_err(|error| failure(error, Unanswered))
 }
 
 /// lettre does not support a custom verifier, and its own rejects self-signed certificates. It therefore checks only the handshake

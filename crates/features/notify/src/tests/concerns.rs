@@ -102,6 +102,30 @@ async fn only_a_newly_listed_vulnerability_of_a_product_is_news() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_contact_address_with_an_accent_holds_up_no_other_digest() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(server) = SmtpServer::start(&directory.path().join("smtp"), "tls") else {
+        return cresset_test_support::report_skip_or_panic("smtp", NEEDS);
+    };
+    let hub = TestGateway::start().await;
+    let town = cresset_hub::access::AccountId::parse(&constituent(&hub, "town", &[])).unwrap();
+    hub.context.accounts.update_account(&town, |account| account.email = Some("sécurité@town.example".into())).unwrap();
+    constituent(&hub, "rail", &[]);
+    let settings = format!(
+        "[[notify]]\nname = 'all'\nsubscribe = ['concerns']\nto = ['duty@cert.example']\n{}",
+        server.format_notification_config()
+    );
+    let running = Running::start(&hub.context, &settings);
+    publish(&hub, (1, 0), "green", &["www.town.example"]).await;
+    let error = running.until(|target| target.error.is_some()).await.error.unwrap().to_string();
+    assert!(error.contains("sécurité@town.example"), "{error}");
+
+    publish(&hub, (2, 0), "green", &["www.rail.example"]).await;
+    assert_eq!(eventually(|| server.read_received_messages().pop()).await["to"], json!(["soc@rail.example"]));
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_webhook_gets_the_digests_of_one_account() {
     let hub = TestGateway::start().await;
     let receiver = Receiver::start();

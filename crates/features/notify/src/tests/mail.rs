@@ -69,6 +69,112 @@ async fn an_unknown_mailbox_keeps_mail_from_nobody_else() {
     running.stop().await;
 }
 
+fn list_recipients(server: &SmtpServer) -> Vec<String> {
+    let messages = server.read_received_messages();
+    let mut recipients = Vec::from_iter(messages.iter().map(|mail| mail["to"][0].as_str().unwrap().to_owned()));
+    recipients.sort();
+    recipients
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_address_with_an_accent_keeps_mail_from_nobody_else() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(server) = server(&directory, "starttls") else { return };
+    let hub = TestGateway::start().await;
+    let to = "'sécurité@town.example', 'Jörg <duty@behörde.example>', 'duty@cert.example'";
+    let settings = channel("duty", &server.format_notification_config().replace("hub@cert", "hub@cért"), to);
+    let running = Running::start(&hub.context, &settings);
+    running.send(alert("Tõrge", "green")).await;
+    let error = running.until(|target| target.error.is_some()).await.error.unwrap().to_string();
+    assert!(error.contains("lacks SMTPUTF8") && error.contains("sécurité@town.example"), "{error}");
+    assert_eq!(list_recipients(&server), ["duty@cert.example", "duty@xn--behrde-yxa.example"]);
+    let headers = &server.read_received_messages()[0]["headers"];
+    assert_eq!(headers["to"], "Jörg <duty@xn--behrde-yxa.example>, duty@cert.example");
+    assert_eq!(headers["from"], "Cresset <hub@xn--crt-bma.example>");
+    running.stop().await;
+
+    std::fs::write(directory.path().join("starttls/smtputf8"), "").unwrap();
+    let running = Running::start(&hub.context, &settings);
+    running.until(|target| target.backlog == 0).await;
+    assert_eq!(list_recipients(&server)[2..], ["sécurité@town.example"]);
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_reply_holds_up_no_other_recipient_and_no_later_alert() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(server) = server(&directory, "starttls") else { return };
+    let hub = TestGateway::start().await;
+    let settings = channel("duty", &server.format_notification_config(), "'slow@cert.example', 'duty@cert.example'");
+    let running = Running::start(&hub.context, &settings);
+    running.send(alert("first", "green")).await;
+    messages(&server, 2).await;
+    running.send(alert("second", "green")).await;
+    messages(&server, 4).await;
+    assert_eq!(running.until(|target| target.backlog == 2).await.error, None);
+
+    std::fs::write(directory.path().join("starttls/scanned"), "").unwrap();
+    running.until(|target| target.backlog == 0).await;
+    assert_eq!(
+        list_recipients(&server),
+        ["duty@cert.example", "duty@cert.example", "slow@cert.example", "slow@cert.example"]
+    );
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mail_that_is_never_answered_is_sent_three_times() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(server) = server(&directory, "starttls") else { return };
+    let hub = TestGateway::start().await;
+    let settings = channel("duty", &server.format_notification_config(), "'mute@cert.example', 'duty@cert.example'");
+
+    // A start retries what was set aside.
+    for start in 0..3 {
+        let running = Running::start(&hub.context, &settings);
+        if start == 0 {
+            running.send(alert("first", "green")).await;
+        }
+        let error = running.until(|target| target.error.is_some()).await.error.unwrap().to_string();
+        assert!(error.contains("did not answer for mail to mute@cert.example"), "{error}");
+        running.stop().await;
+    }
+
+    let running = Running::start(&hub.context, &settings);
+    running.until(|target| target.backlog == 0).await;
+    assert_eq!(
+        list_recipients(&server),
+        ["duty@cert.example", "mute@cert.example", "mute@cert.example", "mute@cert.example"]
+    );
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_421_is_an_outage() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(server) = server(&directory, "starttls") else { return };
+    let hub = TestGateway::start().await;
+    let busy = directory.path().join("starttls/busy");
+    std::fs::write(&busy, "").unwrap();
+
+    // The rejection of another recipient must not set the alert aside.
+    let settings = channel("duty", &server.format_notification_config(), "'duty@cert.example', 'é@cert.example'");
+    let running = Running::start(&hub.context, &settings);
+    running.send(alert("first", "green")).await;
+    let error = running.until(|target| target.error.is_some()).await.error.unwrap().to_string();
+    assert_eq!(error, "the mail server takes no mail at the moment: 421 4.4.2 too many messages");
+
+    std::fs::remove_file(busy).unwrap();
+    assert_eq!(messages(&server, 1).await[0]["to"][0], "duty@cert.example");
+    running.stop().await;
+}
+
+#[test]
+fn an_entry_that_was_queued_before_an_upgrade_is_read() {
+    let stored = r#"{"position":"0-1","delivery":"d1","item":{"overdue":{"id":"a"}},"accepted":[]}"#;
+    assert!(serde_json::from_str::<crate::outbox::OutboxEntry>(stored).unwrap().unanswered.is_empty());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_sent_without_tls_trust_and_the_password() {
     let directory = tempfile::tempdir().unwrap();
