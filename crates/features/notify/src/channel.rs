@@ -6,14 +6,12 @@
 use std::sync::Arc;
 
 use cresset_alerts::Severity;
-use cresset_gateway::accounts::Account;
 use cresset_gateway::connector::{ConnectorHandle, ConnectorSchedule};
 use cresset_gateway::{ConnectorDirection, TargetStatus};
 use cresset_hub::catalog::Cursor;
 use cresset_hub::error::ServiceError;
 use cresset_hub::tables::TableRows;
 use cresset_protocol::diagnostic::Problem;
-use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_provenance::StoreError;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
@@ -50,9 +48,10 @@ pub struct ChannelStatus {
     pub target: TargetStatus,
 }
 
+#[derive(Clone)]
 pub(crate) struct Channel {
     pub(crate) config: ChannelConfig,
-    pub(crate) sources: ChannelSources,
+    pub(crate) sources: Arc<ChannelSources>,
     pub(crate) outbox: Arc<Outbox>,
     /// The head of the change feed when the channel was opened. New subscriptions start here.
     pub(crate) opened_at: Cursor,
@@ -86,30 +85,9 @@ impl Channel {
             replaced: CancellationToken::new(),
             change,
             config,
-            sources,
+            sources: Arc::new(sources),
             outbox,
             handle,
-        })
-    }
-
-    /// Creates a channel with another subscription but the same outbox and sender. New topics start from now.
-    fn create_successor(
-        &self,
-        config: ChannelConfig,
-        change: Option<SubscriptionChange>,
-        sources: ChannelSources,
-    ) -> Result<Self, StoreError> {
-        Ok(Self {
-            opened_at: sources.access.feed_head()?,
-            opened_s: sources.hub.now().0,
-            last_accepted: self.last_accepted.clone(),
-            rejected_since: self.rejected_since.clone(),
-            outbox: self.outbox.clone(),
-            handle: self.handle.clone(),
-            replaced: CancellationToken::new(),
-            change,
-            config,
-            sources,
         })
     }
 
@@ -199,47 +177,20 @@ impl ChannelSlot {
 
         let changes = self.overrides.lock();
         let before = self.current();
-        let after = before.create_successor(config, change, sources).map_err(ServiceError::from)?;
+
+        // The outbox and the sender stay. New topics start from now.
+        let after = Channel {
+            opened_at: sources.access.feed_head().map_err(ServiceError::from)?,
+            opened_s: sources.hub.now().0,
+            replaced: CancellationToken::new(),
+            change,
+            config,
+            sources: Arc::new(sources),
+            ..Channel::clone(&before)
+        };
         changes.commit(&self.configured.name, row).map_err(ServiceError::from)?;
         *self.current.write() = Arc::new(after);
         before.replaced.cancel();
         Ok(())
-    }
-}
-
-/// Undelivered notices for contact addresses expire, because some of the thousands of addresses are always invalid.
-const AGE_MAX_S: u64 = 7 * SECONDS_PER_DAY;
-
-pub(crate) enum Destination {
-    /// The channel serves this one account, and has its own recipients.
-    ChannelRecipients,
-    /// The channel serves all accounts, each at its contact address.
-    ContactAddress(String),
-}
-
-/// `None` if the channel does not serve the account. The configuration may change while a notice waits, so ask again before
-/// sending it.
-pub(crate) fn find_destination(config: &ChannelConfig, account: &Account) -> Option<Destination> {
-    if !config.is_subscribed_to(NotificationTopic::Concerns) {
-        return None;
-    }
-    match &config.account {
-        Some(only) => (*only == account.id.to_string()).then_some(Destination::ChannelRecipients),
-        None => account.email.clone().map(Destination::ContactAddress),
-    }
-}
-
-impl Destination {
-    /// Whether to give up on a notice that was queued at `since`.
-    pub(crate) fn has_expired(&self, since: u64, now: u64) -> bool {
-        matches!(self, Self::ContactAddress(_)) && now.saturating_sub(since) > AGE_MAX_S
-    }
-
-    /// The address that replaces the channel's recipients, if any.
-    pub(crate) fn into_address(self) -> Option<String> {
-        match self {
-            Self::ChannelRecipients => None,
-            Self::ContactAddress(address) => Some(address),
-        }
     }
 }

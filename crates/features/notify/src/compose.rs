@@ -8,11 +8,10 @@ use cresset_hub::access::{Exit, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_messages::Locale;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_protocol::object::marking::Tlp;
 use serde_json::{Value, json};
 
-use crate::channel::find_destination;
 use crate::config::{ChannelConfig, NotificationTopic};
 use crate::notice::{Notice, sanitise_text};
 use crate::outbox::{OutboxItem, PassedWarning};
@@ -60,10 +59,16 @@ pub(crate) fn compose_notice(
         OutboxItem::Watched { objects } => compose_watch_notice(config, sources, objects),
 
         // A summary of the reports that name one organisation's hosts or products.
-        OutboxItem::Digest { account, objects, since } => compose_digest(config, sources, account, objects, *since),
+        OutboxItem::Digest { account: id, objects, since } => {
+            compose_for_account(config, sources, id, *since, |account| {
+                compose_digest(config, sources, account, id, objects)
+            })
+        }
 
         // A warning that an operator has passed on to one organisation.
-        OutboxItem::Warning(passed) => compose_warning(config, sources, passed),
+        OutboxItem::Warning(passed) => compose_for_account(config, sources, &passed.account, passed.since, |account| {
+            compose_warning(config, sources, account, passed)
+        }),
 
         // States that need an operator, such as waiting reviews. Report only those that still hold.
         OutboxItem::Conditions { topic, keys } => {
@@ -295,12 +300,8 @@ fn compose_watch_notice(
         objects.extend(describe_watch_list_match(sources, &reader, id, config.ceiling)?);
     }
 
-    // The notice gets the strictest label of what it carries or, if it carries nothing, of what it withholds.
-    let labels = objects.iter().map(|object| object.tlp);
-    let carried_tlp = labels.clone().filter(|tlp| *tlp <= config.ceiling).max();
-    let Some(content_tlp) = carried_tlp.or(labels.max()) else { return Ok(None) };
-    // The watch list is not public, even if the object is.
-    let notice_tlp = content_tlp.max(Tlp::Green.min(config.ceiling));
+    let labels = Vec::from_iter(objects.iter().map(|object| object.tlp));
+    let Some(notice_tlp) = choose_notice_tlp(&labels, config.ceiling) else { return Ok(None) };
 
     let heading = match objects.len() {
         1 => "A watched value was reported".to_owned(),
@@ -308,7 +309,7 @@ fn compose_watch_notice(
     };
     let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Watch, notice_tlp, heading);
     notice.is_exercise = objects.iter().all(|object| object.is_exercise);
-    notice.is_withheld = carried_tlp.is_none();
+    notice.is_withheld = notice_tlp > config.ceiling;
     notice.add_list(&Vec::from_iter(objects.iter().map(|object| object.line.clone())));
     notice.add_paragraph("Read it in the console, or with: cresset show UUID");
     if !notice.is_withheld {
@@ -356,33 +357,34 @@ fn describe_watch_list_match(
 const REASONS_MAX: usize = 50;
 const FIXES_MAX: usize = 5;
 
-/// Composes a digest of what the account may see. An object with a visible part above the TLP ceiling is listed by
-/// id and label, without content.
+/// Undelivered notices for contact addresses expire, because some of the thousands of addresses are always invalid.
+const AGE_MAX_S: u64 = 7 * SECONDS_PER_DAY;
+
+/// Composes and addresses a notice for the account `id` that was queued at `since`. `None` drops the notice.
 ///
-/// A digest sums up the `objects` that concern the account `id`. A channel for that one account sends it to the
-/// channel's own recipients, and a channel for all accounts to the account's address. `None` drops the digest.
-fn compose_digest(
+/// A channel for that one account sends it to the channel's own recipients, and a channel for all accounts to the
+/// account's address.
+fn compose_for_account(
     config: &ChannelConfig,
     sources: &ChannelSources,
     id: &str,
-    objects: &[String],
     since: u64,
+    compose: impl FnOnce(&Account) -> Result<Option<Notice>, ServiceError>,
 ) -> Result<Option<Notice>, ServiceError> {
-    let Some(account) = sources.concerns.find_account(id).filter(|account| account.is_enabled()) else {
+    // The account or the configuration may have changed while the notice waited.
+    let account = sources.concerns.find_account(id);
+    let Some(account) = account.filter(|account| account.is_enabled() && config.serves(account)) else {
         return Ok(None);
     };
 
-    let Some(to) = find_destination(config, &account) else { return Ok(None) };
-
-    // Give up on an account's mailbox once the digest, queued at `since`, is too old.
-    if to.has_expired(since, sources.hub.now().0) {
-        tracing::warn!(channel = config.name, account = id, "dropping a digest that could not be delivered for a week");
+    let to = if config.account.is_none() { account.email.clone() } else { None };
+    if to.is_some() && sources.hub.now().0.saturating_sub(since) > AGE_MAX_S {
+        tracing::warn!(channel = config.name, account = id, "dropping a notice that could not be delivered for a week");
         return Ok(None);
     }
 
-    // Read the objects only now, so that nothing is sent that was withdrawn in the meantime.
-    let Some(mut notice) = compose_asset_match_notice(config, sources, &account, id, objects)? else { return Ok(None) };
-    notice.to = to.into_address();
+    let Some(mut notice) = compose(&account)? else { return Ok(None) };
+    notice.to = to;
     Ok(Some(notice))
 }
 
@@ -390,7 +392,7 @@ fn compose_digest(
 /// Returns `None` if none does any more.
 ///
 /// Assets are an organisation's registered hosts and products. `objects` mixes report UUIDs and CVE ids.
-fn compose_asset_match_notice(
+fn compose_digest(
     config: &ChannelConfig,
     sources: &ChannelSources,
     account: &Account,
@@ -404,7 +406,10 @@ fn compose_asset_match_notice(
     let carried: Vec<&ConcernItem> =
         items.iter().filter(|item| item.object.parse_tlp_or_red() <= config.ceiling).collect();
 
-    let Some(tlp) = choose_notice_tlp(&items, !exploited.is_empty(), config.ceiling) else { return Ok(None) };
+    // Exploited vulnerabilities come from public lists.
+    let mut labels = Vec::from_iter(items.iter().map(|item| item.object.parse_tlp_or_red()));
+    labels.extend(exploited.iter().map(|_| Tlp::Clear));
+    let Some(tlp) = choose_notice_tlp(&labels, config.ceiling) else { return Ok(None) };
     let locale = sources.concerns.locale_of(account);
     let heading = match items.len() {
         0 => locale.text("mail-exploited"),
@@ -416,7 +421,7 @@ fn compose_asset_match_notice(
     // One real match is enough to make the notice more than an exercise.
     notice.is_exercise =
         exploited.is_empty() && items.iter().flat_map(|item| &item.reasons).all(|reason| reason.exercise);
-    notice.is_withheld = carried.is_empty() && exploited.is_empty();
+    notice.is_withheld = tlp > config.ceiling;
     notice.set_title(&account.organisation.name);
 
     // The text for people lists every match.
@@ -435,16 +440,11 @@ fn compose_asset_match_notice(
 
 /// Chooses the label of a notice: the strictest of what it carries or, if it carries nothing, of what it withholds.
 /// Returns `None` if there is nothing to report.
-fn choose_notice_tlp(items: &[ConcernItem], has_exploited: bool, ceiling: Tlp) -> Option<Tlp> {
-    let labels = items.iter().map(|item| item.object.parse_tlp_or_red());
-    let content_tlp = match labels.clone().filter(|label| *label <= ceiling).max() {
-        Some(carried) => carried,
-        // Exploited vulnerabilities come from public lists.
-        None if has_exploited => Tlp::Clear,
-        None => labels.max()?,
-    };
+fn choose_notice_tlp(labels: &[Tlp], ceiling: Tlp) -> Option<Tlp> {
+    let carried = labels.iter().filter(|label| **label <= ceiling).max();
+    let content_tlp = *carried.or(labels.iter().max())?;
 
-    // An organisation's assets are not public, even if the report is, so use at least GREEN if the ceiling allows.
+    // Assets and watch lists are not public, even if the report is, so use at least GREEN if the ceiling allows.
     Some(content_tlp.max(Tlp::Green.min(ceiling)))
 }
 
@@ -491,32 +491,25 @@ fn format_digest_entry(ConcernItem { object, reasons, .. }: &ConcernItem, ceilin
     lines.join("\n    ")
 }
 
-/// Composes the warning as the account's own page has it now. `None` if that no longer has it, or if it cannot be delivered.
+/// Composes the warning as the account's own page has it now. `None` if that no longer has it.
 fn compose_warning(
     config: &ChannelConfig,
     sources: &ChannelSources,
+    account: &Account,
     passed: &PassedWarning,
 ) -> Result<Option<Notice>, ServiceError> {
     let concerns = &sources.concerns;
-    let Some(account) = concerns.find_account(&passed.account).filter(|account| account.is_enabled()) else {
-        return Ok(None);
-    };
-    let now = sources.hub.now().0;
-    let Some(to) = find_destination(config, &account).filter(|to| !to.has_expired(passed.since, now)) else {
-        return Ok(None);
-    };
     let Ok(id) = ObjectUuid::parse_hyphenated(&passed.alert) else { return Ok(None) };
     // Nobody has passed on a version that arrived meanwhile.
-    let current = concerns.find_open_warning(&account, &id)?;
+    let current = concerns.find_open_warning(account, &id)?;
     let Some(warning) = current.filter(|warning| warning.entry.version == passed.version) else { return Ok(None) };
 
-    let locale = concerns.locale_of(&account);
+    let locale = concerns.locale_of(account);
     let entry = &warning.entry;
     let mut notice =
         Notice::new(&sources.hub.name(), NotificationTopic::Concerns, entry.tlp, locale.text("mail-warning"));
     notice.id = Some(entry.id.clone());
     notice.is_exercise = entry.exercise;
-    notice.to = to.into_address();
     notice.locale = locale.clone();
 
     if entry.tlp <= config.ceiling {

@@ -8,6 +8,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use cresset_alerts::{Alert, SECTORS, Severity};
+use cresset_gateway::accounts::Account;
 use cresset_gateway::outbound::is_loopback;
 use cresset_gateway::outbound_section;
 use cresset_hub::access::AccountId;
@@ -177,6 +178,15 @@ impl ChannelConfig {
         self.subscribe.contains(&topic)
     }
 
+    /// Whether the channel sends this constituent's notices: as its one account, or else to its contact address.
+    pub(crate) fn serves(&self, account: &Account) -> bool {
+        let has_destination = match &self.account {
+            Some(only) => *only == account.id.to_string(),
+            None => account.email.is_some(),
+        };
+        has_destination && self.is_subscribed_to(NotificationTopic::Concerns)
+    }
+
     pub(crate) fn digest_interval_s(&self) -> u64 {
         self.digest.as_deref().and_then(|text| duration::parse_seconds(text).ok()).unwrap_or(DIGEST_DEFAULT_S)
     }
@@ -197,7 +207,14 @@ impl ChannelConfig {
     }
 
     pub(crate) fn describe_destination(&self) -> String {
-        let text = self.parse_destination().map_or_default(|destination| destination.to_string());
+        let text = match self.parse_destination() {
+            Ok(Destination::Webhook(url)) => format!("webhook at {}", url.origin().ascii_serialization()),
+            Ok(Destination::Mail(MailRoute { host, port, to, .. })) => {
+                let to: Vec<&str> = to.iter().map(|mailbox| mailbox.email.as_ref()).collect();
+                format!("mail to {} through {host}:{port}", to.join(", "))
+            }
+            Err(_) => String::new(),
+        };
         match self.is_subscribed_to(NotificationTopic::Concerns) && self.account.is_none() {
             true => format!("each constituent's contact address; test messages are sent by {text}"),
             false => text,
@@ -238,8 +255,8 @@ impl ChannelConfig {
 
         // Early warnings go to EU bodies, and digests to the organisations that the hub serves. Both leave our own
         // organisation, so stricter rules apply to their channels.
-        if self.sends_early_warnings() {
-            self.validate_early_warning_settings()?;
+        if let Some(topic) = self.subscribe.iter().find(|topic| !NotificationTopic::ADJUSTABLE.contains(topic)) {
+            self.validate_outside_topic(*topic)?;
         }
         self.validate_digest_settings()?;
 
@@ -250,24 +267,20 @@ impl ChannelConfig {
         self.validate_watch_list()
     }
 
-    /// A channel for early warnings carries nothing else, has no filter, and goes up to TLP:AMBER.
-    fn validate_early_warning_settings(&self) -> Result<(), ConfigError> {
-        let outside = "`early-warning` goes outside your organisation";
-        self.require_valid_setting(
-            self.subscribe.len() == 1,
-            "subscribe",
-            format!("{outside}; give it a channel of its own"),
-        )?;
-        self.require_valid_setting(
-            self.ceiling <= Tlp::Amber,
-            "ceiling",
-            format!("{outside}; the highest is `amber`"),
-        )?;
+    /// A channel that leaves the organisation carries nothing else, and has no filter. Early warnings go up to TLP:AMBER.
+    fn validate_outside_topic(&self, topic: NotificationTopic) -> Result<(), ConfigError> {
+        let outside = format!("`{topic}` goes outside your organisation");
+        let is_alone = self.subscribe.len() == 1;
+        self.require_valid_setting(is_alone, "subscribe", format!("{outside}; give it a channel of its own"))?;
+
+        let has_valid_ceiling = self.ceiling <= Tlp::Amber || !self.sends_early_warnings();
+        self.require_valid_setting(has_valid_ceiling, "ceiling", format!("{outside}; the highest is `amber`"))?;
+
         let is_unfiltered = self.severity.is_none() && self.sectors.is_empty();
         self.require_valid_setting(
             is_unfiltered,
             "subscribe",
-            "`severity` and `sectors` do not apply to `early-warning`",
+            format!("`severity` and `sectors` do not apply to `{topic}`"),
         )
     }
 
@@ -292,15 +305,6 @@ impl ChannelConfig {
             self.require_valid_setting(self.account.is_none(), "account", "applies to `concerns` only")?;
             return self.require_valid_setting(self.digest.is_none(), "digest", "applies to `concerns` only");
         }
-
-        let outside = "`concerns` goes outside your organisation";
-        self.require_valid_setting(
-            self.subscribe.len() == 1,
-            "subscribe",
-            format!("{outside}; give it a channel of its own"),
-        )?;
-        let is_unfiltered = self.severity.is_none() && self.sectors.is_empty();
-        self.require_valid_setting(is_unfiltered, "subscribe", "`severity` and `sectors` do not apply to `concerns`")?;
 
         if let Some(interval) = &self.digest {
             duration::parse_seconds(interval).map_err(|error| self.setting_error("digest", error))?;
@@ -420,18 +424,6 @@ impl ChannelConfig {
 impl fmt::Debug for ChannelConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ChannelConfig").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Display for Destination {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Webhook(url) => write!(f, "webhook at {}", url.origin().ascii_serialization()),
-            Self::Mail(MailRoute { host, port, to, .. }) => {
-                let to: Vec<&str> = to.iter().map(|mailbox| mailbox.email.as_ref()).collect();
-                write!(f, "mail to {} through {host}:{port}", to.join(", "))
-            }
-        }
     }
 }
 

@@ -9,7 +9,7 @@ use cresset_hub::error::ServiceError;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::StatusTone;
 
-use crate::channel::{Channel, find_destination};
+use crate::channel::Channel;
 use crate::outbox::{OutboxItem, PassedWarning, encode_state_row};
 use crate::service::Notifier;
 
@@ -139,13 +139,13 @@ impl Notifier {
                 Some(PassedWarning { accepted: Some(at), .. }) => {
                     // The channel's ceiling may have been raised since.
                     let can_send_content = entry.tlp <= channel.config.ceiling;
-                    if can_send_content && find_destination(&channel.config, account).is_some() {
+                    if can_send_content && channel.config.serves(account) {
                         unsent.push((position, notice));
                     }
                     Reach::Announced(at)
                 }
                 Some(_) => Reach::Queued,
-                None if find_destination(&channel.config, account).is_some() => {
+                None if channel.config.serves(account) => {
                     unsent.push((position, notice));
                     Reach::NotSent
                 }

@@ -70,6 +70,17 @@ impl Transport {
     }
 }
 
+/// Names the setting that `error` is about, or else `default_key`.
+fn outbound_setting_error(config: &ChannelConfig, default_key: &'static str, error: &OutboundError) -> ConfigError {
+    let key = match error {
+        OutboundError::Authority(_) | OutboundError::NoAuthorities => "ca",
+        OutboundError::Identity(..) | OutboundError::IncompleteIdentity => "certificate",
+        OutboundError::Proxy(_) => "proxy",
+        _ => default_key,
+    };
+    config.unusable_setting_error(key, error)
+}
+
 /// The longest `Retry-After` that a channel obeys: alerts cannot wait for hours.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
 
@@ -151,12 +162,7 @@ impl Mailer {
         let egress = config.egress();
         let tls =
             (route.security != SmtpSecurity::None).then(|| build_tls_parameters(&egress, &route.host)).transpose();
-        let tls = tls.map_err(|error| match error {
-            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => {
-                config.unusable_setting_error("certificate", &error)
-            }
-            _ => config.unusable_setting_error("ca", &error),
-        })?;
+        let tls = tls.map_err(|error| outbound_setting_error(config, "ca", &error))?;
         Ok(Self { route, egress, tls, login })
     }
 
@@ -442,14 +448,7 @@ impl Webhook {
     fn with_config(config: &ChannelConfig, url: &Url) -> Result<Self, ConfigError> {
         // Errors quote the server's address, so the secret path is kept out of it.
         let remote = OutboundClient::new_allowing_loopback_http(&url.origin().ascii_serialization(), &config.egress());
-        let remote = remote.map_err(|error| match error {
-            OutboundError::Authority(_) | OutboundError::NoAuthorities => config.unusable_setting_error("ca", &error),
-            OutboundError::Identity(..) | OutboundError::IncompleteIdentity => {
-                config.unusable_setting_error("certificate", &error)
-            }
-            OutboundError::Proxy(_) => config.unusable_setting_error("proxy", &error),
-            _ => config.unusable_setting_error("url", &error),
-        })?;
+        let remote = remote.map_err(|error| outbound_setting_error(config, "url", &error))?;
 
         let key = config.key_file.as_deref().map(|file| read_key(config, file)).transpose()?;
         let path = url.path().strip_prefix('/').unwrap_or_default().to_owned();
