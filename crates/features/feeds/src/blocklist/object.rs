@@ -319,7 +319,7 @@ impl ExtractedValue {
 
 impl Extract for BlockListExtract {
     const KIND: ExtractKind = ExtractKind::BlockList;
-    const REVISION: u8 = 2;
+    const REVISION: u8 = 3;
     type Row = ExtractedValue;
 
     fn extract(formats: &Formats, view: &VerifiedView, rows: &mut RowWriter<'_, ExtractedValue>) {

@@ -5,12 +5,13 @@
 
 use std::fmt::Write;
 use std::net::IpAddr;
+use std::num::NonZeroU16;
 
 use cresset_protocol::ids::ObjectUuid;
-use serde_json::Value;
+use percent_encoding::percent_decode_str;
 
 use super::served::{Fields, derive_v8_uuid, is_true, text_field, uuid_of};
-use crate::values::observable::plain_value;
+use crate::values::observable::{Host, HttpRequest, plain_value};
 
 /// The comment at the top of a rule file.
 pub const RULES_HEADING: &str = "# Rules for Suricata 6 and later. $HOME_NET and $EXTERNAL_NET come from its configuration.\n\
@@ -18,13 +19,13 @@ pub const RULES_HEADING: &str = "# Rules for Suricata 6 and later. $HOME_NET and
 
 /// The rules for an attribute, one per line; `None` if it is not for detection or not observable on a network.
 pub fn suricata_rules(event: &Fields, attribute: &Fields) -> Option<String> {
-    let text = |key: &str| attribute.get(key).and_then(Value::as_str).unwrap_or_default();
     if !is_true(attribute.get("to_ids")) || is_true(attribute.get("deleted")) {
         return None;
     }
 
-    let value = plain_value(text("type"), text("value"))?;
-    let signatures = build_signatures(text("type"), &value)?;
+    let type_name = text_field(attribute, "type");
+    let value = plain_value(type_name, text_field(attribute, "value"))?;
+    let signatures = build_signatures(type_name, &value)?;
     let uuid = uuid_of(attribute)?;
 
     let level = text_field(event, "threat_level_id").parse::<u8>().ok();
@@ -105,17 +106,7 @@ impl RuleSignature {
 /// type has no pattern, or the value is invalid.
 fn build_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> {
     match type_name {
-        // Traffic to or from an address, on "any" port unless the value has the form `address|port`.
-        "ip-dst" => Some(vec![build_outgoing_signature(value, "any")?]),
-        "ip-src" => Some(vec![build_incoming_signature(value, "any")?]),
-        "ip-dst|port" => {
-            let (address, port_text) = value.split_once('|')?;
-            Some(vec![build_outgoing_signature(address, &normalise_port(port_text)?)?])
-        }
-        "ip-src|port" => {
-            let (address, port_text) = value.split_once('|')?;
-            Some(vec![build_incoming_signature(address, &normalise_port(port_text)?)?])
-        }
+        "ip-dst" | "ip-src" | "ip-dst|port" | "ip-src|port" => Some(vec![build_address_signature(type_name, value)?]),
 
         // Names. A domain includes its subdomains, and a host name does so only with a wildcard.
         "domain" | "hostname" if value.starts_with("*.") => {
@@ -146,7 +137,7 @@ fn build_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> 
 fn build_domain_and_ip_signatures(value: &str) -> Option<Vec<RuleSignature>> {
     let (domain, address) = value.split_once('|')?;
     let mut all = build_host_name_signatures(domain, SubdomainMatch::AndBelow)?;
-    all.extend(build_outgoing_signature(address, "any"));
+    all.extend(build_address_signature("ip-dst", address));
     Some(all)
 }
 
@@ -168,14 +159,17 @@ fn build_ja3_signature(value: &str) -> Option<RuleSignature> {
     Some(RuleSignature::new_outgoing("tls", "JA3", format!("ja3.hash; {pattern}")))
 }
 
-fn build_outgoing_signature(value: &str, port: &str) -> Option<RuleSignature> {
-    let traffic = format!("ip $HOME_NET any -> {} {port}", normalise_network(value)?);
-    Some(RuleSignature::new(traffic, "outgoing to", ""))
-}
+/// Detects traffic to or from an address, on any port unless the value has the form `address|port`.
+fn build_address_signature(type_name: &str, value: &str) -> Option<RuleSignature> {
+    let peer = match value.split_once('|') {
+        Some((address, port)) => format!("{} {}", normalise_network(address)?, port.parse::<NonZeroU16>().ok()?),
+        None => normalise_network(value)? + " any",
+    };
 
-fn build_incoming_signature(value: &str, port: &str) -> Option<RuleSignature> {
-    let traffic = format!("ip {} {port} -> $HOME_NET any", normalise_network(value)?);
-    Some(RuleSignature::new(traffic, "incoming from", ""))
+    if type_name.starts_with("ip-src") {
+        return Some(RuleSignature::new(format!("ip {peer} -> $HOME_NET any"), "incoming from", ""));
+    }
+    Some(RuleSignature::new(format!("ip $HOME_NET any -> {peer}"), "outgoing to", ""))
 }
 
 /// The shortest IPv4 and IPv6 prefixes that get rules. Wider networks would match too many unrelated hosts.
@@ -188,10 +182,6 @@ fn normalise_network(value: &str) -> Option<String> {
     let Some(prefix) = prefix else { return Some(address.to_string()) };
     let prefix: u8 = prefix.parse().ok()?;
     (widest..=narrowest).contains(&prefix).then(|| format!("{address}/{prefix}"))
-}
-
-fn normalise_port(value: &str) -> Option<String> {
-    value.parse::<u16>().ok().filter(|port| *port != 0).map(|port| port.to_string())
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -236,44 +226,39 @@ fn normalise_host_name(value: &str) -> Option<String> {
 
 /// The traffic patterns that detect requests for an HTTP or HTTPS URL. `None` for other schemes and invalid hosts.
 fn build_url_signatures(value: &str) -> Option<Vec<RuleSignature>> {
-    let (host, path) = split_http_url(value)?;
-
-    // The host must be a valid name or an address.
-    let bare_host = host.trim_start_matches('[').trim_end_matches(']');
-
-    let domain = normalise_host_name(host);
-    if domain.is_none() && bare_host.parse::<IpAddr>().is_err() {
-        return None;
-    }
+    let HttpRequest { host, target, .. } = HttpRequest::from_url(value)?;
 
     // Without a path, the URL stands for its whole host.
-    if matches!(path, "" | "/") {
-        return match domain {
-            Some(domain) => build_host_name_signatures(&domain, SubdomainMatch::Alone),
-            None => Some(vec![build_outgoing_signature(bare_host, "any")?]),
-        };
-    }
-
-    // The host may be shared, so the path must match too. That rules out TLS, which hides the path.
-    let host_options = format_anchored_match(&host.to_ascii_lowercase(), CaseMatch::Exact)?;
-    let options = format!("http.host; {host_options}http.uri.raw; {}", format_content_option(path.as_bytes())?);
-    Some(vec![RuleSignature::new_outgoing("http", "URL", options)])
-}
-
-/// Returns the host and path of an HTTP or HTTPS URL, without the port and the fragment, which is never sent.
-fn split_http_url(url: &str) -> Option<(&str, &str)> {
-    let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
-    if !["http", "https"].contains(&scheme.to_ascii_lowercase().as_str()) {
-        return None;
-    }
-
-    let rest = rest.split('#').next().unwrap_or_default();
-    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    match authority.rsplit_once(':') {
-        Some((host, port_text)) if normalise_port(port_text).is_some() => Some((host, path)),
-        _ => Some((authority, path)),
+    match Host::read(&host)? {
+        Host::Domain(_) if target == "/" => build_host_name_signatures(&host, SubdomainMatch::Alone),
+        Host::Address(address) if target == "/" => build_signatures("ip-dst", &address.to_string()),
+        _ => {
+            // The host may be shared, so the path must match too. That rules out TLS, which hides the path.
+            let host_options = format_anchored_match(&host, CaseMatch::Exact)?;
+            let options = format!("http.host; {host_options}{}", format_target_match(&target)?);
+            Some(vec![RuleSignature::new_outgoing("http", "URL", options)])
+        }
     }
 }
+
+/// Options that match a request for this path and query, to which the request may only add a query.
+fn format_target_match(target: &str) -> Option<String> {
+    let end = if target.len() <= CONTENT_BYTES_MAX { r#"pcre:"/^(\?|\z)/R"; "# } else { "" };
+
+    // `http.uri` is decoded, so it matches however the client spells the path.
+    let decoded = percent_decode_str(target).decode_utf8_lossy();
+    if decoded.is_ascii() && !REWRITTEN_IN_PATHS.iter().any(|text| target.contains(text)) {
+        return Some(format!("http.uri; {}startswith; {end}", format_content_option(decoded.as_bytes())?));
+    }
+
+    // There, Suricata also turns each character outside ASCII into one byte, mostly `?`. So match the bytes as they are
+    // sent: a request to a proxy begins with the server, and escapes come in either case.
+    let content = format_content_option(target.as_bytes())?;
+    Some(format!(r#"http.uri.raw; pcre:"/^(\w+:\/\/[^\/]+)?/"; {content}nocase; within:{}; {end}"#, target.len()))
+}
+
+/// What Suricata does not simply decode in `http.uri`: it merges separators of any spelling, and reads `%uXXXX`.
+const REWRITTEN_IN_PATHS: [&str; 4] = ["//", "%2F", "%5C", "%u"];
 
 #[derive(Clone, Copy)]
 enum CaseMatch {
@@ -352,7 +337,7 @@ fn derive_rule_ids(attribute: &ObjectUuid) -> (u32, u32) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -384,6 +369,7 @@ mod tests {
         check("ip-dst", "198.51.100.7", &["ip $HOME_NET any -> 198.51.100.7 any"]);
         check("ip-src", "2001:DB8::/32", &["ip 2001:db8::/32 any -> $HOME_NET any"]);
         check("ip-dst|port", "198.51.100.7|443", &["ip $HOME_NET any -> 198.51.100.7 443"]);
+        check("ip-src|port", "198.51.100.7|25", &["ip 198.51.100.7 25 -> $HOME_NET any"]);
         let name = |options: &str, host: &str| {
             [
                 format!("dns any any -> any any dns.query; {options}"),
@@ -406,7 +392,7 @@ mod tests {
             "url",
             "http://Evil.example/a?b=c#d",
             &["http $HOME_NET any -> $EXTERNAL_NET any http.host; content:\"evil.example\"; startswith; endswith; \
-               http.uri.raw; content:\"/a|3F|b|3D|c\";"],
+               http.uri; content:\"/a|3F|b|3D|c\"; startswith; pcre:\"/^(\\?|\\z)/R\";"],
         );
         check(
             "ja3-fingerprint-md5",
@@ -415,9 +401,37 @@ mod tests {
         );
         check("domain", " evil[.]example ", &domain.each_ref().map(String::as_str));
         check("url", "hxxps://a[.]evil[.]example", &host.each_ref().map(String::as_str));
+        check("url", "http://bank.example@a.evil.example/", &host.each_ref().map(String::as_str));
+        check("url", "a.evil.example", &host.each_ref().map(String::as_str));
         check("url", "http://[2001:DB8:0::7]:8080/", &["ip $HOME_NET any -> 2001:db8::7 any"]);
         check("ip-dst|port", "198.51.100[.]7 | 443", &["ip $HOME_NET any -> 198.51.100.7 443"]);
         assert_eq!((rules("domain|ip", "evil.example|192.0.2.1").len(), rules("filename", "a.exe").len()), (4, 2));
+    }
+
+    /// `testnet/clients/sensor_urls.py` has Suricata apply such rules to a capture.
+    #[test]
+    fn a_path_is_matched_from_its_start_to_its_end() {
+        let decoded = |content: &str| format!(r#"http.uri; content:"{content}"; startswith; pcre:"/^(\?|\z)/R";"#);
+        let raw = |content: &str, bytes: usize| {
+            let start = r#"http.uri.raw; pcre:"/^(\w+:\/\/[^\/]+)?/";"#;
+            format!(r#"{start} content:"{content}"; nocase; within:{bytes}; pcre:"/^(\?|\z)/R";"#)
+        };
+        let host =
+            r#"http $HOME_NET any -> $EXTERNAL_NET any http.host; content:"files.example"; startswith; endswith;"#;
+        for (path, expected) in [
+            ("/a".to_owned(), decoded("/a")),
+            (":80/b/../a#top".to_owned(), decoded("/a")),
+            ("?a".to_owned(), decoded("/|3F|a")),
+            ("/my bill.exe".to_owned(), decoded("/my|20|bill.exe")),
+            ("/my%20bill.exe".to_owned(), decoded("/my|20|bill.exe")),
+            ("/my bill/ü.exe".to_owned(), raw("/my|25|20bill/|25|C3|25|BC.exe", 21)),
+            ("/%fc".to_owned(), raw("/|25|FC", 4)),
+            ("//bins/x".to_owned(), raw("//bins/x", 8)),
+            ("/a%2fb".to_owned(), raw("/a|25|2Fb", 6)),
+            ("/a".repeat(200), format!(r#"http.uri; content:"{}/"; startswith;"#, "/a".repeat(127))),
+        ] {
+            check("url", &format!("http://files.example{path}"), &[&format!("{host} {expected}")]);
+        }
     }
 
     #[test]
@@ -428,11 +442,13 @@ mod tests {
             ("ip-dst", "0.0.0.0/0"),
             ("ip-dst", "198.51.100.7 any (msg:\"x\";)"),
             ("ip-dst|port", "198.51.100.7|any"),
+            ("ip-dst|port", "198.51.100.7|0"),
             ("domain", "localhost"),
             ("domain", "198.51.100.7"),
             ("domain", "evil.example\"; sid:1;"),
             ("url", "javascript://evil.example/%0a"),
-            ("url", "http://user@evil.example/"),
+            ("url", "http://localhost/a"),
+            ("url", "http://evil.example\"; sid:1;/a"),
             ("ja3-fingerprint-md5", "x"),
             ("user-agent", ""),
         ] {

@@ -33,7 +33,7 @@ pub use self::name::{CveId, Digest};
 pub(crate) use index::parse_typed_value;
 pub use index::{of_typed_value, of_unit_in, of_value, readings, spellings, split_composite, values_in};
 pub use name::{DomainName, Host, Mailbox, WebAddress};
-pub use plain::{clean_and_refang, plain_value};
+pub use plain::{HttpRequest, clean_and_refang, plain_value};
 pub(crate) use refang::{is_invisible, join_defanged_value, strip_surrounding_marks};
 pub use refang::{join_defanged, strip_quotes};
 pub use tokens::{Token, TokenKind, in_text, is_file_extension, mentioned_in, tokens};

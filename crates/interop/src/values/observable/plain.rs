@@ -1,5 +1,7 @@
 //! Values of attributes in the form that firewalls and sensors read.
 
+use url::{Position, Url};
+
 use super::index::{parse_as_misp_type, split_composite};
 use super::name::parse_host_and_port;
 use super::refang::{refang, strip_invisible_and_trim, try_strip_surrounding_marks};
@@ -91,6 +93,29 @@ fn normalise_url(text: &str) -> Option<String> {
         (None, None) => authority.to_owned(),
     };
     Some(format!("{scheme}{authority}{path}"))
+}
+
+/// What a client sends for a URL, and thus what a sensor sees: no user name, no fragment, and at least the path `/`.
+pub struct HttpRequest {
+    /// A name, or an address as a URL has it.
+    pub host: String,
+    /// `None` for the scheme's own port.
+    pub port: Option<u16>,
+    /// The path and the query, percent-encoded.
+    pub target: String,
+}
+
+impl HttpRequest {
+    /// Reads a URL or a bare host. `None` unless the scheme is `http`, `https` or missing.
+    pub fn from_url(text: &str) -> Option<Self> {
+        let address = WebAddress::read(text).or_else(|| WebAddress::read(&format!("{text}/")))?;
+        let url = Url::parse(address.as_str()).ok().filter(|url| matches!(url.scheme(), "http" | "https"))?;
+        Some(Self {
+            host: url.host_str()?.to_owned(),
+            port: url.port(),
+            target: url[Position::BeforePath..].to_owned(),
+        })
+    }
 }
 
 #[cfg(test)]

@@ -6,13 +6,14 @@ use axum::http::{HeaderMap, HeaderValue};
 use cresset_gateway::RESULT_COUNT;
 use cresset_hub::access::{CarriedMarkings, Exit, OutputTarget};
 use cresset_hub::detection::{DecayModel, DetectionDecision, RECOMMENDED_MIN_SCORE, SCORE_MAX};
-use cresset_interop::misp::served::{Fields, is_local, is_true, number_of_name};
+use cresset_interop::misp::served::{Fields, is_local, is_true, number_of_name, text_field};
 use cresset_interop::misp::suricata::RULES_HEADING;
 use cresset_interop::misp::warninglist::WarningLists;
-use cresset_interop::observable::{Observable, plain_value};
+use cresset_interop::observable::{HttpRequest, Observable, plain_value};
 use cresset_interop::stix::BUNDLE_BEGINNING;
 use cresset_misp_events::{CriteriaError, CsvColumns, RestSearchScope, refuse_unknown};
 use cresset_policy::ExportSurface;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, percent_encode};
 use serde_json::{Value, json};
 
 use crate::api::error::{ApiError, Result};
@@ -547,8 +548,8 @@ pub(super) fn render_lines(event: &Fields, attribute: &Fields) -> Option<String>
         return None;
     }
 
-    let type_name = attribute.get("type")?.as_str()?;
-    let value = plain_value(type_name, attribute.get("value")?.as_str()?)?;
+    let type_name = text_field(attribute, "type");
+    let value = plain_value(type_name, text_field(attribute, "value"))?;
     let indicators = match (type_name, value.rsplit_once('|')) {
         ("domain|ip", Some((name, address))) => vec![classify_host(name)?, classify_host(address)?],
         ("ip-src|port" | "ip-dst|port" | "hostname|port", Some((host, _))) => vec![classify_host(host)?],
@@ -569,7 +570,7 @@ pub(super) fn render_lines(event: &Fields, attribute: &Fields) -> Option<String>
             return None;
         }
 
-        let indicator = indicator.replace('\\', "\\x5c");
+        let indicator = if kind == "URL" { format_url(indicator)? } else { indicator.replace('\\', "\\x5c") };
         lines += &format!("{indicator}\tIntel::{kind}\tMISP event {event}\tattribute {attribute}\t-\tT\t-\n");
     }
     Some(lines)
@@ -579,10 +580,7 @@ pub(super) fn render_lines(event: &Fields, attribute: &Fields) -> Option<String>
 fn classify_value<'v>(type_name: &str, value: &'v str) -> Option<(&'v str, &'static str)> {
     match type_name {
         "ip-src" | "ip-dst" | "domain" | "hostname" => classify_host(value),
-        "url" => {
-            let without_scheme = ["http://", "https://"].iter().find_map(|scheme| value.strip_prefix(scheme));
-            Some((without_scheme.unwrap_or(value), "URL"))
-        }
+        "url" => Some((value, "URL")),
         "email" | "email-src" | "email-dst" => Some((value, "EMAIL")),
         "filename" | "email-attachment" => Some((value, "FILE_NAME")),
         "md5" | "sha1" | "sha256" => Some((value, "FILE_HASH")),
@@ -592,6 +590,17 @@ fn classify_value<'v>(type_name: &str, value: &'v str) -> Option<(&'v str, &'sta
     }
 }
 
+/// A URL as Zeek's `HTTP::build_url` has it: the host, a port other than 80, and the decoded path and query.
+fn format_url(url: &str) -> Option<String> {
+    /// Decoding can give any byte. These, and those outside ASCII, are written as `\xNN`.
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b'\\').add(b'%');
+
+    let HttpRequest { host, port, target } = HttpRequest::from_url(url)?;
+    let port = port.filter(|port| *port != 80).map_or_default(|port| format!(":{port}"));
+    let decoded = Vec::from_iter(percent_decode_str(&target));
+    Some(format!("{host}{port}{}", percent_encode(&decoded, ESCAPED)).replace('%', "\\x"))
+}
+
 fn classify_host(host: &str) -> Option<(&str, &'static str)> {
     match Observable::read(host) {
         Observable::Address(_) => Some((host, "ADDR")),
@@ -599,5 +608,31 @@ fn classify_host(host: &str) -> Option<(&str, &'static str)> {
         // Zeek compares whole names, so a wildcard would never match.
         Observable::Domain(_) if !host.contains('*') => Some((host, "DOMAIN")),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zeek_gets_a_url_as_it_sees_the_request() {
+        let fields = |value: Value| value.as_object().cloned().unwrap();
+        for (url, expected) in [
+            ("http://bare.example", Some("bare.example/")),
+            ("bare.example", Some("bare.example/")),
+            ("http://a.example:80/pay#top", Some("a.example/pay")),
+            ("http://a.example/my%20bill.exe", Some("a.example/my bill.exe")),
+            ("hxxps://bank.example@A[.]example:443?id=1", Some("a.example/?id=1")),
+            ("http://[2001:DB8::7]:8080/a/../b", Some("[2001:db8::7]:8080/b")),
+            ("http://bücher.example/ü%fc", Some(r"xn--bcher-kva.example/\xC3\xBC\xFC")),
+            ("http://a.example/%09%0a%5c%25", Some(r"a.example/\x09\x0A\x5C\x25")),
+            ("ftp://a.example/a", None),
+        ] {
+            let attribute = fields(json!({ "uuid": "2", "type": "url", "value": url, "to_ids": true }));
+            let line = render_lines(&fields(json!({ "uuid": "1" })), &attribute);
+            let expected = expected.map(|url| format!("{url}\tIntel::URL\tMISP event 1\tattribute 2\t-\tT\t-\n"));
+            assert_eq!(line, expected, "{url}");
+        }
     }
 }
