@@ -237,6 +237,7 @@ pub(super) struct ValueDetails {
     removed_at: Option<Timestamp>,
     families: Vec<String>,
     confidence: Option<Confidence>,
+    pub(super) is_compromised: bool,
 }
 
 impl ValueDetails {
@@ -295,6 +296,7 @@ impl ValueDetails {
         self.state = self.state.min(other.state);
         self.listed_at = self.listed_at.max(other.listed_at);
         self.removed_at = self.removed_at.max(other.removed_at);
+        self.is_compromised |= other.is_compromised;
         self.add_families(other.families.iter().cloned());
         if other.confidence > self.confidence {
             self.confidence = other.confidence;
@@ -310,6 +312,9 @@ impl ValueDetails {
             None => None,
         };
         names.extend(confidence.map(|confidence| format!("source:confidence=\"{confidence}\"")));
+        if self.is_compromised {
+            names.push("source:host=\"compromised\"".to_owned());
+        }
 
         match self.state() {
             RowState::Listed => {}

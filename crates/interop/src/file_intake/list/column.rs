@@ -44,6 +44,8 @@ pub(super) enum ColumnMeaning {
     /// The malware family.
     Malware,
     Confidence,
+    /// Whether the row's host was hacked, and is not the attacker's own.
+    Compromised,
     /// The port of the row's address.
     Port,
     /// Where the row's indicator is hosted. It is for detection only in a row without one.
@@ -53,7 +55,7 @@ pub(super) enum ColumnMeaning {
 }
 
 /// Each meaning, its `--column` name, and its headers in lower case without spaces or punctuation.
-const MEANINGS: [(ColumnMeaning, &str, &str); 20] = [
+const MEANINGS: [(ColumnMeaning, &str, &str); 21] = [
     (
         ColumnMeaning::Type,
         "type",
@@ -99,6 +101,7 @@ const MEANINGS: [(ColumnMeaning, &str, &str); 20] = [
     (ColumnMeaning::Removed, "removed", ""),
     (ColumnMeaning::Malware, "malware", ""),
     (ColumnMeaning::Confidence, "confidence", ""),
+    (ColumnMeaning::Compromised, "compromised", ""),
     (ColumnMeaning::Port, "port", ""),
     (ColumnMeaning::Hosting, "hosting", ""),
     (ColumnMeaning::Ignore, "ignore", ""),
@@ -205,7 +208,7 @@ impl ColumnMeaning {
 
     /// Whether the column describes the row's values, in a way that is shared as a tag or as a part of the value.
     pub(super) const fn is_detail(self) -> bool {
-        matches!(self, Self::State | Self::Removed | Self::Malware | Self::Confidence | Self::Port)
+        matches!(self, Self::State | Self::Removed | Self::Malware | Self::Confidence | Self::Compromised | Self::Port)
     }
 
     pub(super) const fn is_indicator_value_column(self) -> bool {
@@ -240,8 +243,8 @@ impl FromStr for ColumnChoice {
 
     fn from_str(text: &str) -> Result<Self, IntakeError> {
         const HINT: &str = "write NAME=MEANING with indicator, type, comment, label, victim, detection, benign, reference, \
-                            category, date, first-seen, last-seen, valid-until, state, removed, malware, confidence, port, \
-                            hosting, range-end, ignore, or a type such as domain or ip-src";
+                            category, date, first-seen, last-seen, valid-until, state, removed, malware, confidence, \
+                            compromised, port, hosting, range-end, ignore, or a type such as domain or ip-src";
         let invalid =
             |what: &str| IntakeError::new(format!("invalid column `{}`: {what}", escape_for_display(text)), HINT);
         let (name, meaning) = text.rsplit_once('=').ok_or_else(|| invalid("it has no `=`"))?;

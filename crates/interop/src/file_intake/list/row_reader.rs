@@ -192,6 +192,7 @@ impl<'r> RowReader<'r> {
             ColumnMeaning::Victim => self.read_victim(column, cell),
             ColumnMeaning::Detection => self.row.to_ids = parse_flag(cell).or(self.row.to_ids),
             ColumnMeaning::Hosting => self.read_hosting(index, column, cell),
+            ColumnMeaning::Compromised => self.row.details.is_compromised |= parse_flag(cell) == Some(true),
             State | Removed | Malware | Confidence | Port => self.read_detail(column, cell),
             // `deleted` and `revoked` have either flags or dates.
             ColumnMeaning::Benign if cell::parse_time(cell).is_some() => self.row.details.add_state(RowState::Removed),

@@ -134,6 +134,36 @@ fn family_confidence_port_and_type_are_kept() {
 }
 
 #[test]
+fn a_hacked_host_is_tagged() {
+    let header = "first_seen_utc,ioc_id,ioc_value,ioc_type,threat_type,fk_malware,malware_alias,malware_printable,\
+                  last_seen_utc,confidence_level,reference,tags,anonymous,reporter";
+    let row = |host: &str| format!(",1,{host},domain,payload_delivery,,,,,,,,0,ann");
+    let list = format!("# {header},is_compromised\n{},True\n{},False\n", row("a.example"), row("b.example"));
+    check_feed("threatfox", &list, &["domain a.example source:host=\"compromised\"", "domain b.example"]);
+    assert!(!import_edition(&list).unwrap().notes.concat().contains("is_compromised"));
+    check_feed("threatfox", &format!("# {header}\n{}\n", row("a.example")), &["domain a.example"]);
+
+    let record = r#"[{"id":"1","ioc":"a.example","ioc_type":"domain","threat_type":"payload_delivery","malware":null,
+        "malware_printable":null,"malware_alias":null,"confidence_level":null,"is_compromised":true,"first_seen":null,
+        "last_seen":null,"reference":null,"reporter":"ann","tags":null}]"#;
+    check_feed("threatfox", record, &["domain a.example source:host=\"compromised\""]);
+}
+
+#[test]
+fn entries_have_the_addresses_and_terms_of_their_providers() {
+    let table = KnownFeeds::with_entries(&[]).unwrap();
+    let url = |name: &str| table.get(name).unwrap().url.clone();
+    let terms = |name: &str| table.get(name).unwrap().terms.clone().unwrap();
+    for (name, host) in [("urlhaus", "urlhaus-api"), ("threatfox", "threatfox-api"), ("malwarebazaar", "mb-api")] {
+        assert_eq!(url(name), Some(format!("https://{host}.abuse.ch/v2/files/exports/{{key}}/recent.csv")));
+        assert!(terms(name).contains("consent"));
+    }
+    assert_eq!(url("phishtank").unwrap(), "https://data.phishtank.com/data/{key}/online-valid.csv");
+    assert_eq!(url("alienvault-reputation"), None);
+    assert!(terms("openphish").contains("Non-commercial"));
+}
+
+#[test]
 fn rarer_layouts_are_read() {
     check_feed(
         "alienvault-reputation",
