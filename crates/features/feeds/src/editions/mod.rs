@@ -6,6 +6,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use axum::Json;
 use axum::body::Body;
@@ -28,8 +29,9 @@ use cresset_hub::publish::response::{FeedChange, FeedCounts, PublishResponse};
 use cresset_interop::feed::FeedOptions;
 use cresset_interop::{KnownFeeds, ListOptions};
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_protocol::object::marking::Tlp;
+use jiff::fmt::rfc2822;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use url::Url;
@@ -39,6 +41,10 @@ use crate::files::OUTPUT;
 
 /// Longest pause after a failure, unless the interval is shorter.
 const RETRY_MAX_S: u64 = 3_600;
+/// The pause after any response to a known feed, unless the interval is shorter. Spamhaus bans clients that ask more often.
+const KNOWN_FEED_PAUSE: Duration = Duration::from_hours(1);
+/// A list that has not changed for this long is probably abandoned.
+const UNCHANGED_DAYS_MAX: u64 = 90;
 
 #[derive(Clone)]
 pub(crate) struct ListConnector {
@@ -72,7 +78,10 @@ impl Connector for ListConnector {
         let url = self.config.parse_url().map_err(Problem::new)?;
         let header = self.config.parse_key_header().map_err(Problem::new)?;
         let key_file = self.config.key_file.as_deref().map(|path| KeyFile { path, header });
-        let downloader = Downloader::new(&self.handle, &url, self.config.egress(), key_file)?;
+        let mut downloader = Downloader::new(&self.handle, &url, self.config.egress(), key_file)?;
+        if self.config.is_known_feed() {
+            downloader.response_pause = KNOWN_FEED_PAUSE;
+        }
 
         let download = downloader.download_list(&url, &self.conditions, LIST_BYTES_MAX).await?;
         if download.status == StatusCode::NOT_MODIFIED {
@@ -95,7 +104,7 @@ impl Connector for ListConnector {
             self.handle.set_item_problem(Some(problem));
             return Ok(StepProgress::Idle);
         }
-        self.handle.set_item_problem(None);
+        self.handle.set_item_problem(find_age_problem(&download.headers, now));
 
         // Make the next downloads conditional, until well before the edition's retention period (`retain_s`) ends.
         for (validator, condition) in [(ETAG, IF_NONE_MATCH), (LAST_MODIFIED, IF_MODIFIED_SINCE)] {
@@ -148,6 +157,15 @@ impl ListConnector {
         }
         None
     }
+}
+
+/// Notices an abandoned list, whose values would otherwise count as seen today.
+fn find_age_problem(headers: &HeaderMap, now: u64) -> Option<Problem> {
+    let modified = rfc2822::parse(headers.get(LAST_MODIFIED)?.to_str().ok()?).ok()?;
+    let days = now.checked_sub_signed(modified.timestamp().as_second())? / SECONDS_PER_DAY;
+    let hint =
+        "its values still count as new; if the provider has given it up, remove the section and withdraw the feed";
+    (days >= UNCHANGED_DAYS_MAX).then(|| Problem::hinted(format!("the list has not changed for {days} days"), hint))
 }
 
 /// The largest list that the importer reads.
@@ -226,8 +244,15 @@ impl ListSourceConfig {
         })
     }
 
+    /// Whether the section has the name or the address of a known feed.
+    fn is_known_feed(&self) -> bool {
+        let known = KnownFeeds::current();
+        known.get(&self.name).is_some() || known.entries().iter().any(|feed| feed.url.as_ref() == Some(&self.url))
+    }
+
     fn validate(&self) -> Result<(), String> {
-        check_key_placeholder(&self.parse_url()?, self.key_file.is_some())?;
+        // A provider can begin to demand a key. That must not stop the hub, so the connector's status reports it.
+        check_key_placeholder(&self.parse_url()?, self.key_file.is_some() || self.is_known_feed())?;
         self.parse_key_header()?;
         FeedOptions::parse(&self.name, self.pap.as_deref()).map_err(|error| error.cause)?;
         ListOptions::parse(self.columns.iter().map(String::as_str), self.encoding.as_deref())

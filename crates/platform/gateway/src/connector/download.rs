@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 use super::handle::{ConnectorFailure, ConnectorHandle, parse_retry_after};
 use crate::outbound::{EgressSettings, OutboundClient, OutboundError, OutboundResponse, read_secret};
 
-/// The pause after any response, unless the connector's interval is shorter.
+/// The default for [`Downloader::response_pause`].
 const RESPONSE_PAUSE: Duration = Duration::from_secs(300);
 const REDIRECTS_MAX: usize = 5;
 /// Maximum servers in one run.
@@ -40,6 +40,8 @@ pub struct KeyFile<'a> {
 
 /// Downloads the files of one source. Create one for each run, to pick up a renewed key or certificate.
 pub struct Downloader {
+    /// The pause after any response, unless the connector's interval is shorter.
+    pub response_pause: Duration,
     handle: ConnectorHandle,
     url: Url,
     egress: EgressSettings,
@@ -90,6 +92,7 @@ impl Downloader {
     ) -> Result<Self, Problem> {
         check_key_placeholder(url, key_file.is_some()).map_err(Problem::new)?;
         let mut downloader = Self {
+            response_pause: RESPONSE_PAUSE,
             handle: handle.clone(),
             url: url.clone(),
             egress,
@@ -216,7 +219,7 @@ impl Downloader {
         let request = request.headers(conditions.clone());
         let response = match client.check_host_and_send(request).await {
             Ok(head) => {
-                self.handle.pause_within_interval(RESPONSE_PAUSE);
+                self.handle.pause_within_interval(self.response_pause);
                 client.read_response(head, bytes_max).await
             }
             Err(error) => Err(error),
@@ -278,7 +281,7 @@ pub fn check_key_placeholder(url: &Url, has_key_file: bool) -> Result<(), &'stat
         return Err("`{key}` can stand only in the path or the query of `url`");
     }
     if has_placeholder(url) && !has_key_file {
-        return Err("`url` has `{key}`, but the section has no `key_file`");
+        return Err("the address needs a key: get one from the provider, and name its file in `key_file`");
     }
     Ok(())
 }

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use axum::http::Uri;
-use axum::http::header::LOCATION;
+use axum::http::header::{LAST_MODIFIED, LOCATION};
+use cresset_interop::KnownFeeds;
 
 use super::*;
+use crate::ListSourceConfig;
 
 const KEY: &str = "0123456789abcdef-key";
 
@@ -113,4 +115,86 @@ async fn the_status_reports_a_feed_that_lists_nothing() {
     connector.run_sync_step(StepTrigger::Schedule).await.unwrap();
     let status = connector.handle.status();
     assert_eq!((status.error, status.feed.unwrap().blockable), (None, 4));
+}
+
+/// A connector without a key for `server`.
+fn connect_as(name: &str, every: &str, bench: &Bench, server: &TestServer) -> ListConnector {
+    let config = json!({
+        "name": name, "url": format!("{}/list", server.url()), "label": "green", "pap": "green",
+        "every": every, "ca": server.egress().ca, "networks": ["127.0.0.1"],
+    });
+    ListConnector::new(&bench.hub.context, serde_json::from_value(config).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_known_feed_waits_its_interval_or_an_hour_after_any_response() {
+    let bench = Bench::start().await;
+    let source = ListServer::start();
+    for (status, every, pause_s) in
+        [(StatusCode::GONE, "24h", 3_600), (StatusCode::OK, "24h", 3_600), (StatusCode::BAD_GATEWAY, "30m", 1_800)]
+    {
+        *source.answer.lock() = (status, "<html>Moved</html>".to_owned());
+        let mut connector = connect_as("spamhaus-drop", every, &bench, &source.server);
+        connector.run_sync_step(StepTrigger::Schedule).await.unwrap_err();
+        let pause = Duration::from_secs(pause_s);
+        assert!((pause / 2..=pause).contains(&connector.handle.time_until_next_step()), "{status}");
+    }
+
+    let renamed = json!({ "name": "drop", "url": "https://www.spamhaus.org/drop/drop.txt" });
+    assert!(serde_json::from_value::<ListSourceConfig>(renamed).unwrap().is_known_feed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_known_feed_without_its_key_says_so_and_does_not_stop_the_hub() {
+    let bench = Bench::start().await;
+    let source = ListServer::start();
+    let parse = |section| serde_json::from_value::<ListSourceConfig>(section).unwrap();
+    for name in ["urlhaus", "threatfox", "malwarebazaar", "phishtank"] {
+        let mut config = parse(json!({ "name": name, "label": "green" }));
+        config.apply_known_feed(KnownFeeds::current(), false).unwrap();
+        ListSourceConfig::check_all(std::slice::from_ref(&config)).unwrap();
+
+        // No test may reach the provider, even if the check for the key breaks.
+        config.url = format!("{}/{}", source.server.url(), config.url.splitn(4, '/').last().unwrap());
+        let mut connector = ListConnector::new(&bench.hub.context, config);
+        let failure = connector.run_sync_step(StepTrigger::Schedule).await.unwrap_err().to_string();
+        assert!(failure.contains("needs a key") && failure.contains("`key_file`"), "{failure}");
+    }
+
+    let own = parse(json!({ "name": "c2", "url": "https://lists.example/{key}" }));
+    assert!(ListSourceConfig::check_all(&[own]).unwrap_err().contains("`key_file`"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_reports_a_list_that_has_not_changed_for_90_days() {
+    let bench = Bench::start().await;
+    let modified = Arc::new(Mutex::new(String::new()));
+    let served = modified.clone();
+    let handler = move || std::future::ready(([(LAST_MODIFIED, served.lock().clone())], list(0..4)));
+    let server = TestServer::start(Router::new().route("/list", get(handler)));
+    let mut connector = connect_as("c2", "1h", &bench, &server);
+
+    let now = jiff::Timestamp::from_second(bench.hub.context.hub.now().0 as i64).unwrap();
+    let days_ago =
+        |days: i64| (now - jiff::SignedDuration::from_hours(24 * days)).strftime("%a, %d %b %Y %T GMT").to_string();
+    for (date, expected) in [
+        (days_ago(89), None),
+        (days_ago(90), Some("the list has not changed for 90 days")),
+        (days_ago(-200), None),
+        (days_ago(1_900), Some("the list has not changed for 1900 days")),
+        ("long ago".to_owned(), None),
+    ] {
+        *modified.lock() = date;
+        connector.run_sync_step(StepTrigger::Schedule).await.unwrap();
+        assert_eq!(connector.handle.status().error.map(|problem| problem.message).as_deref(), expected);
+    }
+    assert_eq!(bench.blocked().await, values(0..4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hacked_host_is_shared_for_blocking() {
+    let bench = Bench::start().await;
+    let query = PublishQuery { columns: Some("is_compromised=compromised".to_owned()), ..query() };
+    bench.send("domain,is_compromised\nhost-0.example,True\nhost-1.example,False\n".to_owned(), query).await.unwrap();
+    assert_eq!(bench.blocked().await, values(0..2));
 }
