@@ -218,20 +218,14 @@ fn profile_subject(context: &GatewayContext, reader: &Reader<'_>, arguments: &To
     let request = ProfileRequest { value, tag, topic, name, limit: Some(limit_or_default(arguments)) };
     let mut found = build_profile(context, reader, &request)?;
     let omitted = found.truncate_lists(PROFILE_LIST_MAX);
-    let mut result = json!(found);
-    if omitted > 0
-        && let Some(fields) = result.as_object_mut()
-    {
-        fields.insert("omitted_from_long_lists".to_owned(), omitted.into());
+    if omitted > 0 {
+        return Ok(Some(add_field(json!(found), "omitted_from_long_lists", omitted)));
     }
-    Ok(Some(result))
+    Ok(Some(json!(found)))
 }
 
 fn read_object(context: &GatewayContext, reader: &Reader<'_>, arguments: &ToolArguments) -> McpToolResult {
-    let uuid = arguments.get_text("uuid").unwrap_or_default();
-    let id = ObjectUuid::parse_hyphenated(&uuid.trim().to_lowercase());
-    let id = id.map_err(|_| QueryError::unexpected_value("uuid", &uuid, "the UUID of an object"))?;
-    let Some(view) = reader.get(&id)? else { return Ok(None) };
+    let Some(view) = reader.get(&parse_uuid_argument(arguments)?)? else { return Ok(None) };
     let object = ObjectRow::from_view(context, &view).load_import_origin(reader, view.handle(), view.grant())?;
     Ok(Some(json!(unit_pages::read_units_page(context, &view, object, arguments.get_text("cursor").as_deref())?)))
 }
@@ -276,10 +270,7 @@ pub(crate) static CASE_TOOLS: [McpTool<AlertService, McpToolError>; 3] = [
         title: "Read the notes on an object",
         description: "Reads the notes that hubs have added to an object, oldest first. They may correct or dispute it. If `next` is \
             not null, there are more.",
-        parameters: &[
-            required_parameter("uuid", Text, "The `uuid` of an object, from another tool's result."),
-            NEXT_PAGE,
-        ],
+        parameters: &[UUID, NEXT_PAGE],
         run: read_notes,
     },
 ];
@@ -293,19 +284,19 @@ fn list_cases(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArgume
 fn read_case(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArguments) -> CaseToolResult {
     let Some(mut detail) = alerts.read_case(reader, &parse_uuid_argument(arguments)?)? else { return Ok(None) };
     let next = retain_requested_page(&mut detail.timeline, arguments)?;
-    Ok(Some(add_next_cursor(json!(detail), next)))
+    Ok(Some(add_field(json!(detail), "next", next)))
 }
 
 fn read_notes(alerts: &AlertService, reader: &Reader<'_>, arguments: &ToolArguments) -> CaseToolResult {
     let Some(mut list) = alerts.list_notes(reader, &parse_uuid_argument(arguments)?)? else { return Ok(None) };
     let next = retain_requested_page(&mut list.notes, arguments)?;
-    Ok(Some(add_next_cursor(json!(list), next)))
+    Ok(Some(add_field(json!(list), "next", next)))
 }
 
 fn parse_uuid_argument(arguments: &ToolArguments) -> Result<ObjectUuid, QueryError> {
     let text = arguments.get_text("uuid").unwrap_or_default();
     ObjectUuid::parse_hyphenated(&text.trim().to_lowercase())
-        .map_err(|_| QueryError::unexpected_value("uuid", &text, "a UUID"))
+        .map_err(|_| QueryError::unexpected_value("uuid", &text, "the UUID of an object"))
 }
 
 /// Keeps the entries of the page that the cursor names, and returns the cursor of the next one.
@@ -342,9 +333,9 @@ fn find_page_end(entries: &[TimelineEntry]) -> Option<usize> {
     None
 }
 
-fn add_next_cursor(mut result: Value, next: Option<String>) -> Value {
+pub(crate) fn add_field(mut result: Value, name: &str, value: impl Into<Value>) -> Value {
     if let Some(fields) = result.as_object_mut() {
-        fields.insert("next".into(), next.into());
+        fields.insert(name.into(), value.into());
     }
     result
 }

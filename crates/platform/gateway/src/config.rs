@@ -107,6 +107,9 @@ pub struct OidcConfig {
     pub audience: String,
     /// The `aud` claim of tokens for AI assistants. They are valid only at `/mcp`, whatever else their account may do.
     pub assistant_audience: Option<String>,
+    /// The scopes that an assistant's client asks the provider for.
+    #[serde(default)]
+    pub assistant_scopes: Vec<String>,
     /// The claim that identifies the caller.
     #[serde(default = "default_claim")]
     pub claim: String,

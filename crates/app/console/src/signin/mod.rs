@@ -482,6 +482,7 @@ impl OidcProvider {
             access_token_issuer: None,
             audience,
             assistant_audience: None,
+            assistant_scopes: Vec::new(),
             claim,
             keys: None,
             keys_url: Some(keys_url),

@@ -64,6 +64,7 @@ pub(super) fn settings() -> OidcConfig {
         access_token_issuer: None,
         audience: AUDIENCE.into(),
         assistant_audience: Some(ASSISTANT_AUDIENCE.into()),
+        assistant_scopes: Vec::new(),
         claim: "sub".into(),
         keys: None,
         keys_url: None,
