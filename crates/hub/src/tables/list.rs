@@ -170,6 +170,7 @@ tables! {
     MatchingUsage: Feature("private/matching/usage/"), PartOf(Table::MatchingRecords), Journaled;
     MatchingSecrets as "values asked in private matching": Queue("matching"), ErasedByFeature, Expendable;
     MispArrivals: Feature("private/misp-arrivals/"), OnlyIds, InClientRecord;
+    MispAttributeTimes: Feature("private/misp-arrivals/attributes/"), PartOf(Table::MispArrivals), InClientRecord;
     MispConnectors as "the state of MISP connectors":
         Feature("misp/"), ErasedByFeature, Rebuilt("the next synchronisation");
     MispConnectorDetails: Feature("private/misp/"), PartOf(Table::MispConnectors), Expendable;

@@ -54,6 +54,7 @@ mod tests {
         let expected = [
             (MatchingReceived, MatchingRecords),
             (MatchingUsage, MatchingRecords),
+            (MispAttributeTimes, MispArrivals),
             (MissedUpdatesUnsent, MissedUpdates),
             (SuppressionsOfValues, Suppressions),
         ];

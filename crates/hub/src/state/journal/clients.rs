@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use super::{DIRECTORY, REVISIONS_PER_SECOND};
 use crate::state::disk_reserve::measure_free_bytes;
+use crate::state::folder::{DataDirError, make_io_error_mapper};
 use crate::tables::{self, CLIENT_PREFIXES, RowChange, Table};
 
 /// A new segment begins beyond this size, each day, and at each start.
@@ -58,9 +59,15 @@ impl ClientRecord {
     /// Writes back the changes that the database lacks. If it has never had one, it lacks those from the revision `first` on.
     pub(super) fn replay(&self, store: &Store, first: u64) -> Result<(), StoreError> {
         let mut tail = self.tail.lock();
-        tail.revision = Table::ClientRecordPosition.open(store).get_number("")?.unwrap_or(first.saturating_sub(1));
+        let stored = Table::ClientRecordPosition.open(store).get_number("")?;
+        let position = stored.unwrap_or(first.saturating_sub(1));
+        tail.revision = position;
 
-        let position = tail.revision;
+        let oldest = self.segments.list().ok().and_then(|names| names.first().copied());
+        if stored.is_some() && oldest.is_some_and(|oldest| oldest > position) {
+            tracing::error!("the database is older than the client record; clients may keep what has ended");
+        }
+
         for segment in self.segments.read_after(position) {
             // A segment can end in half a batch, whose response was never sent.
             let mut decoder = Decoder::new(&segment);
@@ -85,7 +92,11 @@ impl ClientRecord {
     /// were any.
     pub(super) fn append(&self, store: &Store, changes: &[RowChange], earliest: u64) -> io::Result<bool> {
         let changes = changes.iter().filter(|(key, _)| CLIENT_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
-        let rows = Vec::from_iter(changes.map(|(key, value)| (key, value.as_deref().map(<&ByteSlice>::from))));
+        // Digests of values must not outlast an erasure. A client whose row is gone gets the event whole.
+        let is_kept =
+            |key: &str| Table::MispAttributeTimes.row_prefix().is_none_or(|digests| !key.starts_with(digests));
+        let rows = changes.map(|(key, value)| (key, value.as_deref().filter(|_| is_kept(key)).map(<&ByteSlice>::from)));
+        let rows = Vec::from_iter(rows);
         if rows.is_empty() {
             return Ok(false);
         }
@@ -132,14 +143,20 @@ impl Segments {
 
     /// Adds to `target` what it lacks. This needs no key. A failure is only logged, because restrictions do not depend on it.
     pub(super) fn copy_to(&self, target: &Self) {
-        if let Err(error) = self.append_new_bytes_to(target) {
+        // Older files are complete there, or were deleted there.
+        let newest = target.list().map(|mut names| names.pop().unwrap_or(0));
+        if let Err(error) = newest.and_then(|newest| self.append_new_bytes_to(target, newest)) {
             tracing::warn!(%error, directory = %target.0.display(), "cannot copy the client record");
         }
     }
 
-    fn append_new_bytes_to(&self, target: &Self) -> io::Result<()> {
-        let newest_copied = target.list()?.pop();
-        for name in self.list()?.into_iter().filter(|name| Some(*name) >= newest_copied) {
+    /// Like [`Self::copy_to`], but also with older files: another machine may have been the writer then.
+    pub(super) fn merge_into(&self, target: &Self) -> Result<(), DataDirError> {
+        self.append_new_bytes_to(target, 0).map_err(make_io_error_mapper(&self.0))
+    }
+
+    fn append_new_bytes_to(&self, target: &Self, first: u64) -> io::Result<()> {
+        for name in self.list()?.into_iter().filter(|name| *name >= first) {
             let mut source = File::open(self.path(name))?;
             let mut copy = target.open_for_appending(name)?;
             source.seek(SeekFrom::Start(copy.metadata()?.len()))?;
@@ -253,6 +270,33 @@ mod tests {
         }
         let stored = record.segments.read_after(0).collect::<Vec<_>>().concat();
         assert!(!stored.windows(6).any(|bytes| bytes == b"canary"));
+    }
+
+    #[test]
+    fn a_restore_gets_what_an_earlier_writer_gave() {
+        let [first, second, backups] = [(); 3].map(|()| tempdir().unwrap());
+        let (store, _folder) = empty_store();
+        for (fence, name) in [(&first, "a"), (&second, "b")] {
+            write(&start(fence, &store), &store, name, Some("1"), DAY);
+            Segments::from_parent(fence.path()).copy_to(&Segments::from_parent(backups.path()));
+        }
+
+        Segments::from_parent(backups.path()).merge_into(&Segments::from_parent(second.path())).unwrap();
+        let (restored, _folder) = empty_store();
+        start(&second, &restored);
+        assert_eq!(rows(&restored), ["a=1", "b=1"]);
+    }
+
+    #[test]
+    fn digests_of_values_are_not_recorded_and_their_older_rows_go() {
+        let fence = tempdir().unwrap();
+        let [(store, _first), (restored, _second)] = [(); 2].map(|()| empty_store());
+        let change = Table::MispAttributeTimes.change("event", Some(b"new".to_vec()));
+        assert!(start(&fence, &store).append(&store, &[change], DAY).unwrap());
+
+        tables::commit(&restored, [Table::MispAttributeTimes.change("event", Some(b"old".to_vec()))]).unwrap();
+        start(&fence, &restored);
+        assert!(Table::MispAttributeTimes.open(&restored).is_empty().unwrap());
     }
 
     #[test]

@@ -435,7 +435,7 @@ pub fn merge_from_backup(backups: &Path, fence_dir: &Path, data_dir: &Path) -> R
     };
     let kept: Vec<_> = FILES.into_iter().filter(has_survived).map(entry_id_for_file_path).collect();
 
-    copy_client_record(backups, fence_dir);
+    Segments::from_parent(backups).merge_into(&Segments::from_parent(fence_dir))?;
     JournalDirectory::from_parent(backups).copy_newer_entries_to(&JournalDirectory::from_parent(fence_dir), &kept)
 }
 
