@@ -1,7 +1,7 @@
 //! Sightings: reported by accounts, passed on by MISP servers, and visible to those who see the attribute.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use axum::Json;
@@ -294,9 +294,10 @@ async fn find_sightings(
     let started = Instant::now();
     let found = api.run_as_caller(&caller, move |reader| {
         let reader = &choose_sighting_reader(reader, &criteria, is_pull);
-        let collector =
-            SightingCollector { reader, criteria: &criteria, is_pull, sightings: BTreeMap::new(), found: 0, bytes: 0 };
-        Ok(Vec::from_iter(collector.collect(context)?.into_values().skip(criteria.page.skipped())))
+        let mut collector =
+            SightingCollector { reader, criteria: &criteria, is_pull, sightings: BTreeMap::new(), found: 0 };
+        collector.collect(context)?;
+        collector.into_page(context)
     });
     let found = found.await?;
 
@@ -322,9 +323,9 @@ fn choose_sighting_reader<'a>(reader: &EventReader<'a>, criteria: &SightingCrite
 }
 
 /// The newest first. Those of one second stay in the order in which they were found.
-type SortedSightings = BTreeMap<(Reverse<UnixSeconds>, usize), SightingWithContext>;
+type SortedSightings = BTreeMap<(Reverse<UnixSeconds>, usize), ServedSighting>;
 
-/// Collects matching sightings event by event. It keeps those up to the end of the page, within the size limit of a response.
+/// Collects matching sightings event by event. It keeps those up to the end of the page.
 struct SightingCollector<'r, 'a> {
     reader: &'r EventReader<'a>,
     criteria: &'r SightingCriteria,
@@ -332,12 +333,11 @@ struct SightingCollector<'r, 'a> {
     is_pull: bool,
     sightings: SortedSightings,
     found: usize,
-    bytes: usize,
 }
 
 impl SightingCollector<'_, '_> {
     /// Collects the sightings of the requested events or attributes, or of all events if none are named.
-    fn collect(mut self, scope: SightingScope) -> Result<SortedSightings> {
+    fn collect(&mut self, scope: SightingScope) -> Result<()> {
         let reader = self.reader;
         match (scope, &self.criteria.subjects) {
             (SightingScope::Event, Some(events)) => {
@@ -360,7 +360,59 @@ impl SightingCollector<'_, '_> {
             }
         }
 
-        Ok(self.sightings)
+        Ok(())
+    }
+
+    /// Adds to each sighting of the page what its event says about it, within the size limit of a response.
+    fn into_page(mut self, scope: SightingScope) -> Result<Vec<SightingWithContext>> {
+        let mut by_event = BTreeMap::<_, Vec<_>>::new();
+        for (place, served) in std::mem::take(&mut self.sightings).into_iter().skip(self.criteria.page.skipped()) {
+            by_event.entry(served.sighting.event).or_default().push((place, served));
+        }
+
+        let mut page = BTreeMap::new();
+        let mut bytes = 0;
+        for (event, sightings) in by_event {
+            let sighted = BTreeSet::from_iter(sightings.iter().map(|(_, served)| served.sighting.attribute));
+            let context = self.load_context(event, &sighted, scope)?;
+
+            // One sighting at a time, to stop as soon as the limit is passed.
+            for (place, served) in sightings {
+                let sighting = context.attach_to(served);
+                bytes += sighting.estimated_bytes();
+                if bytes > RESPONSE_BYTES_MAX {
+                    return Err(ApiError::response_too_long());
+                }
+                page.insert(place, sighting);
+            }
+        }
+        Ok(page.into_values().collect())
+    }
+
+    fn load_context(
+        &self,
+        event: ObjectUuid,
+        sighted: &BTreeSet<ObjectUuid>,
+        scope: SightingScope,
+    ) -> Result<SightingContext> {
+        // A search that names attributes loads only the parts of an event that have them.
+        let is_narrow = scope == SightingScope::Attribute && self.criteria.subjects.is_some();
+        let terms = sighted.iter().copied().map(SearchTerm::Element);
+        let narrowed = is_narrow.then(|| self.reader.with_element_filter(terms.collect()));
+
+        let mut context = SightingContext::default();
+        if let Some(event) = self.open_event(narrowed.as_ref().unwrap_or(self.reader), EventName::Uuid(event))? {
+            context.add_event(&event, &sighted.iter().map(ObjectUuid::hyphenated).collect(), self.criteria);
+        }
+        Ok(context)
+    }
+
+    fn open_event(&self, reader: &EventReader<'_>, name: EventName) -> Result<Option<EventView>> {
+        // If the client has disconnected, any error will do to stop the search.
+        if reader.is_cancelled() {
+            return Err(ApiError::response_too_long());
+        }
+        Ok(if self.is_pull { reader.open_published(name)? } else { reader.open_draft_or_published(name)? })
     }
 
     fn count_kept_max(&self) -> usize {
@@ -373,17 +425,15 @@ impl SightingCollector<'_, '_> {
         seen.0 >= self.criteria.earliest_time() && (has_room || displaces)
     }
 
-    fn keep(&mut self, sighting: SightingWithContext) -> Result<()> {
+    fn keep(&mut self, served: ServedSighting) -> Result<()> {
         self.found += 1;
-        self.bytes += sighting.estimated_bytes();
-        self.sightings.insert((Reverse(sighting.sighting.sighting.seen), self.found), sighting);
-
-        if self.sightings.len() > self.count_kept_max()
-            && let Some((_, oldest)) = self.sightings.pop_last()
-        {
-            self.bytes -= oldest.estimated_bytes();
+        self.sightings.insert((Reverse(served.sighting.seen), self.found), served);
+        if self.sightings.len() > self.count_kept_max() {
+            self.sightings.pop_last();
         }
-        if self.bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(()) }
+
+        let on_page = self.sightings.len().saturating_sub(self.criteria.page.skipped());
+        if on_page > RESPONSE_BYTES_MAX / LINE_BYTES { Err(ApiError::response_too_long()) } else { Ok(()) }
     }
 
     /// Adds the sightings of one attribute. Loads only the part of its event that has it.
@@ -403,33 +453,8 @@ impl SightingCollector<'_, '_> {
         name: EventName,
         attribute: Option<ObjectUuid>,
     ) -> Result<()> {
-        // A MISP server that synchronises (pulls) gets no drafts.
-        let event = if self.is_pull {
-            event_reader.open_published(name)?
-        } else {
-            event_reader.open_draft_or_published(name)?
-        };
-        let Some(event) = event else { return Ok(()) };
-
-        let sightings = self.load_matching_sightings(&event, attribute)?;
-
-        // Most events have no sightings, and need not be read.
-        let mut context = SightingContext::default();
-        if !sightings.is_empty() {
-            let sighted = sightings.iter().map(|served| served.sighting.attribute.hyphenated()).collect();
-            context.add_event(&event, &sighted, self.criteria);
-        }
-
-        // Copy the context for one sighting at a time, to stop as soon as the limit is passed.
-        for sighting in sightings {
-            let uuid = sighting.sighting.attribute.hyphenated();
-            let value = context.values.get(&uuid).cloned().unwrap_or_default();
-            let attribute = context.attributes.get(&uuid).cloned();
-            self.keep(SightingWithContext { sighting, value, attribute, event: context.event.clone() })?;
-        }
-
-        // If the client has disconnected, any error will do to stop the search.
-        if self.reader.is_cancelled() { Err(ApiError::response_too_long()) } else { Ok(()) }
+        let Some(event) = self.open_event(event_reader, name)? else { return Ok(()) };
+        self.load_matching_sightings(&event, attribute)?.into_iter().try_for_each(|served| self.keep(served))
     }
 
     /// Loads the sightings of an event that meet the criteria: all, or those of one `attribute`.
@@ -456,6 +481,17 @@ struct SightingContext {
 }
 
 impl SightingContext {
+    fn attach_to(&self, sighting: ServedSighting) -> SightingWithContext {
+        let uuid = sighting.sighting.attribute.hyphenated();
+        let value = self.values.get(&uuid).cloned().unwrap_or_default();
+        SightingWithContext {
+            sighting,
+            value,
+            attribute: self.attributes.get(&uuid).cloned(),
+            event: self.event.clone(),
+        }
+    }
+
     /// Copies the requested data from each portion of an event.
     fn add_event(&mut self, event: &EventView, sighted: &HashSet<String>, criteria: &SightingCriteria) {
         for portion in event.readable_portions() {
