@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody, to_bytes};
 use axum::extract::{MatchedPath, Request, State};
+use axum::http::StatusCode;
 use axum::http::header::CONTENT_LENGTH;
-use axum::http::{Extensions, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use cresset_protocol::ids::ObjectUuid;
@@ -29,6 +29,8 @@ use crate::error::{ErrorFormats, HttpError};
 const UNREAD_BYTES_MAX: usize = 512 << 20;
 /// For bodies that are rendered as the client reads them. They wait for room.
 const LAZY_BYTES_MAX: usize = 256 << 20;
+const LAZY_BYTES_PER_ORGANISATION: usize = 64 << 20;
+const LAZY_WAIT_MAX: Duration = Duration::from_secs(600);
 /// Maximum number of unread bytes per organisation: enough for three of the largest responses.
 const UNREAD_BYTES_PER_ORGANISATION: usize = 192 << 20;
 /// Clients that read more slowly are disconnected.
@@ -47,6 +49,8 @@ pub(crate) struct ResponseLimit {
     unread: Arc<Semaphore>,
     lazy: Arc<Semaphore>,
     per_organisation: KeyedSemaphore<ObjectUuid>,
+    /// Separate, because a semaphore with waiters refuses everybody who does not wait.
+    lazy_per_organisation: KeyedSemaphore<ObjectUuid>,
     throughput: MinThroughput,
     pause_max: Duration,
 }
@@ -57,6 +61,7 @@ impl ResponseLimit {
             unread: Arc::new(Semaphore::new(UNREAD_BYTES_MAX)),
             lazy: Arc::new(Semaphore::new(LAZY_BYTES_MAX)),
             per_organisation: KeyedSemaphore::new(UNREAD_BYTES_PER_ORGANISATION),
+            lazy_per_organisation: KeyedSemaphore::new(LAZY_BYTES_PER_ORGANISATION),
             throughput: MIN_THROUGHPUT,
             pause_max: PAUSE_MAX,
         }
@@ -67,7 +72,7 @@ impl ResponseLimit {
         let (mut parts, content) = response.into_parts();
         if !content.is_end_stream() {
             if let Some(&LazyBodyMarker(bytes)) = parts.extensions.get() {
-                let room = self.wait_for_lazy_bytes(bytes, &caller).await?;
+                let room = timeout(LAZY_WAIT_MAX, self.wait_for_lazy_bytes(bytes, &caller)).await.ok()??;
                 return Some(Response::from_parts(parts, self.spawn_limited_stream_sender(content, room, caller)));
             }
             if let Some(&StreamingBodyMarker(bytes)) = parts.extensions.get() {
@@ -122,8 +127,8 @@ impl ResponseLimit {
     }
 
     async fn wait_for_lazy_bytes(&self, bytes: usize, caller: &Caller) -> Option<Room> {
-        let bytes = u32::try_from(bytes.min(UNREAD_BYTES_PER_ORGANISATION)).ok()?;
-        let of_organisation = self.per_organisation.get_or_create(caller.organisation.uuid);
+        let bytes = u32::try_from(bytes.min(LAZY_BYTES_PER_ORGANISATION)).ok()?;
+        let of_organisation = self.lazy_per_organisation.get_or_create(caller.organisation.uuid);
         let own = of_organisation.acquire_many_owned(bytes).await.ok()?;
         Some([own, self.lazy.clone().acquire_many_owned(bytes).await.ok()?])
     }
