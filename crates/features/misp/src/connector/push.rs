@@ -78,9 +78,9 @@ async fn plan_push_and_record_backlog(
         _ => is_full_push,
     });
 
-    let PushCandidates { visible, hidden, .. } = candidates;
+    let PushCandidates { visible, hidden, has_waited_for_lost, .. } = candidates;
     let retractions = retraction::select_and_record_retractions(connector, state, hidden).await?;
-    let mut due = select_due_events(connector, state, &visible, retries);
+    let mut due = select_due_events(connector, state, &visible, retries, has_waited_for_lost);
     if !is_full_push {
         due.offers.clear();
     }
@@ -162,7 +162,8 @@ fn is_outdated(entry: &SyncEntry, fingerprint: &EventFingerprint, retries: bool)
 /// Whether a visible event needs no further work until it changes.
 fn is_up_to_date(entry: &SyncEntry, fingerprint: &EventFingerprint) -> bool {
     let marks = entry.progress();
-    let is_due = is_outdated(entry, fingerprint, true) || (marks.was_pushed && marks.view != fingerprint.view);
+    let differs = marks.view != fingerprint.view || entry.version > fingerprint.version;
+    let is_due = is_outdated(entry, fingerprint, true) || (marks.was_pushed && differs);
     (entry.outcome.is_from_server() || !is_due)
         && [0, marks.pushed_sightings_digest].contains(&fingerprint.sightings)
         && !needs_context_push(entry, fingerprint)
@@ -176,6 +177,7 @@ fn select_due_events(
     state: &SyncState,
     visible: &BTreeMap<ObjectUuid, EventFingerprint>,
     retries: bool,
+    has_waited_for_lost: bool,
 ) -> DueEvents {
     // Taking content back from the server is suspended at times, such as during a passing policy error.
     let may_retract = retraction::are_retractions_allowed(connector);
@@ -189,7 +191,8 @@ fn select_due_events(
             Some(entry) if entry.progress().was_pushed => {
                 // Policy can change what the server may see of an event, without a new version.
                 let has_view_changed = entry.progress().view != fingerprint.view;
-                if is_outdated(entry, fingerprint, retries) || (may_retract && has_view_changed) {
+                let is_lost = has_waited_for_lost && entry.version > fingerprint.version;
+                if is_outdated(entry, fingerprint, retries) || (may_retract && (has_view_changed || is_lost)) {
                     updates.push((*event, *fingerprint));
                 }
             }
@@ -219,6 +222,7 @@ struct PushCandidates {
     hidden: Vec<ObjectUuid>,
     checkpoint: ReadCheckpoint,
     has_offers: bool,
+    has_waited_for_lost: bool,
 }
 
 impl PushCandidates {
@@ -242,9 +246,10 @@ impl PushCandidates {
                 (Some(changed), Some(backlog)) => Some(&changed | &backlog.unfinished),
                 _ => pushed,
             };
-            Ok((checkpoint, reader.compute_fingerprints(events.as_ref())?, events))
+            let has_waited_for_lost = reader.has_waited_for_lost_versions();
+            Ok((checkpoint, reader.compute_fingerprints(events.as_ref())?, events, has_waited_for_lost))
         });
-        let (checkpoint, visible, examined) = read.await?;
+        let (checkpoint, visible, examined, has_waited_for_lost) = read.await?;
 
         let mut hidden = Vec::new();
         for (event, entry) in state.entries() {
@@ -254,7 +259,7 @@ impl PushCandidates {
             }
         }
 
-        Ok(Self { hidden, visible, checkpoint, has_offers })
+        Ok(Self { hidden, visible, checkpoint, has_offers, has_waited_for_lost })
     }
 
     /// The events that the next round must examine again: all hidden ones, and visible ones that satisfy `needs_work`.

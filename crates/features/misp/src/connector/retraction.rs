@@ -10,7 +10,7 @@ use cresset_hub::access::{RemovedVersion, Unavailability};
 use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{SubjectDataItem, SubjectDataRecipient, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_interop::misp::served::DELETED;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
 use super::error::FailureCounter;
@@ -36,10 +36,11 @@ pub(super) async fn select_and_record_retractions(
         return Ok(Vec::new());
     }
 
+    let pushed = Vec::from_iter(hidden.into_iter().filter_map(|event| Some((event, state.get(&event)?.version))));
     let lookup = connector.run_as_server_account(move |reader| {
         let mut retractions = Vec::new();
-        for event in hidden {
-            if let Some(unavailability) = reader.classify_unavailability(&event)? {
+        for (event, version) in pushed {
+            if let Some(unavailability) = reader.classify_unavailability(&event, ObjectVersion(version))? {
                 retractions.push((event, unavailability));
             }
         }

@@ -8,7 +8,7 @@ use cresset_hub::withdrawal::Class;
 use cresset_interop::convert::is_converted_element;
 use cresset_interop::misp::served::{ElementKind, annotation_events, is_annotation_event, portable_uuid};
 use cresset_misp_events::{Annotated, Annotation, CustomCluster, WithClusters};
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use cresset_provenance::StoreError;
 
 use super::published::has_non_misp_format;
@@ -100,7 +100,7 @@ impl EventReader<'_> {
         let version = handle.object.version.0;
         let sightings = self.compute_sightings_digest(handle)?;
 
-        // An older version alone is no reason to push, as after a restore. One that replaces a version in quarantine is.
+        // An older version that replaces one in quarantine is pushed at once, unlike after a restore.
         let is_fallback = self.objects.is_newest_version_quarantined(&handle.object.uuid)?;
         let view = if is_fallback { !grant.digest() ^ version } else { grant.digest() };
         let fingerprint = EventFingerprint { version, view, sightings, annotations: 0 };
@@ -174,13 +174,22 @@ impl EventReader<'_> {
 
     /// See [`Reader::find_unavailability_reason`](cresset_hub::access::Reader::find_unavailability_reason). An event that was withdrawn as an error or has expired is
     /// often published again, so it counts as temporarily unavailable.
-    pub(crate) fn classify_unavailability(&self, event: &ObjectUuid) -> Result<Option<Unavailability>, StoreError> {
+    pub(crate) fn classify_unavailability(
+        &self,
+        event: &ObjectUuid,
+        pushed: ObjectVersion,
+    ) -> Result<Option<Unavailability>, StoreError> {
+        // The end of an older version says nothing about one that a restore has lost.
+        if self.objects.list_versions_with_lost(event, &[pushed])?.last().is_some_and(ObjectHandle::is_lost) {
+            return Ok(self.has_waited_for_lost_versions().then_some(Unavailability::Temporarily));
+        }
+
         let reason = self.objects.find_unavailability_reason(event)?;
         if reason.is_none() {
             let is_gone = match self.current_handle(event)? {
                 // Policy shows it, but it has no indicator left, or its format is not served any more.
                 Some(handle) => matches!(self.decide_visibility(&handle)?, Visibility::Hidden),
-                None => self.now().0 >= self.events.started.0.saturating_add(LOST_EVENT_WAIT_S),
+                None => self.has_waited_for_lost_versions(),
             };
             return Ok(is_gone.then_some(Unavailability::Temporarily));
         }
@@ -189,6 +198,10 @@ impl EventReader<'_> {
             return Ok(Some(Unavailability::Temporarily));
         }
         Ok(reason)
+    }
+
+    pub(crate) fn has_waited_for_lost_versions(&self) -> bool {
+        self.now().0 >= self.events.started.0.saturating_add(LOST_EVENT_WAIT_S)
     }
 
     /// Whether an event was withdrawn as an error or, without a withdrawal, has expired.

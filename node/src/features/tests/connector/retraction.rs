@@ -106,6 +106,43 @@ async fn a_lost_event_has_two_minutes_to_come_back_before_it_is_emptied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_values_of_a_lost_version_leave_the_server() {
+    let bench = Bench::open(MispSourceKind::Server).await;
+    bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green"])).await;
+    bench.alone.back_up();
+    bench.publish(&labelled(1_790_000_009, "tlp:green", &["tlp:green", "tlp:green"])).await;
+    assert_eq!(bench.push().await, "given");
+
+    let bench = bench.restore().await;
+    assert_eq!(bench.push().await, "");
+    bench.alone.pass(120);
+    assert_eq!(bench.push().await, "given");
+    assert!(bench.held().to_string().contains("secret0") && !bench.held().to_string().contains("secret1"));
+    assert_eq!(bench.push().await, "");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_erasure_of_an_older_version_does_not_delete_a_lost_one() {
+    let bench = Bench::open(MispSourceKind::Server).await;
+    bench.content().deletes = true;
+    bench.publish(&labelled(1_790_000_000, "tlp:green", &["tlp:green", "tlp:green"])).await;
+    bench.alone.back_up();
+    let corrected = labelled(1_790_000_009, "tlp:green", &["tlp:green"]);
+    bench.publish(&corrected).await;
+    assert_eq!(bench.push().await, "given");
+
+    let bench = bench.restore().await;
+    bench.erase();
+    assert_eq!(bench.push().await, "");
+    bench.alone.pass(120);
+    assert_eq!(bench.push().await, "taken-back");
+
+    bench.publish(&corrected).await;
+    assert_eq!(bench.push().await, "given");
+    assert!(bench.held().to_string().contains("secret0"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_error_is_emptied_there_and_personal_data_is_deleted() {
     let bench = Bench::open(MispSourceKind::Server).await;
     bench.content().deletes = true;
