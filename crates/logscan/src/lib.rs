@@ -9,6 +9,7 @@ mod input;
 mod scanner;
 #[cfg(test)]
 mod tests;
+mod unescape;
 mod values;
 
 pub use self::input::LogError;

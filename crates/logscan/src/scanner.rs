@@ -1,19 +1,22 @@
 //! Reads a log block by block, and splits it into lines.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{ErrorKind, Read};
 
 use memchr::{memchr, memchr_iter, memrchr};
+use serde::Serialize;
 
 use crate::input::{LogError, LogText};
-use crate::values::{LineSearch, unescape};
+use crate::unescape::unescape;
+use crate::values::LineSearch;
 
 /// Bytes that are read at a time. A longer line is searched in pieces.
 const BLOCK_BYTES: usize = 256 << 10;
 
 /// How much of a log has been read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LogStatistics {
     pub lines: u64,
     /// Lines with bytes that are not UTF-8. Their other text is searched.
@@ -41,7 +44,6 @@ struct BlockSearch {
     is_inside_line: bool,
     last_invalid_line: u64,
     last_unread_line: u64,
-    unescaped: Vec<u8>,
 }
 
 impl<'r> LogScanner<'r> {
@@ -99,8 +101,7 @@ impl<'r> LogScanner<'r> {
 /// The values in a short text, as a log check finds them in a line.
 pub fn find_values(text: &str) -> Vec<String> {
     let mut values = Vec::new();
-    let mut collect = |value: &[u8], _| values.push(String::from_utf8_lossy(value).into_owned());
-    LineSearch::run(unescape(text.as_bytes(), &mut Vec::new()), true, &mut collect);
+    LineSearch::run(&unescape(text), &mut |value, _| values.push(value.to_owned()));
     values
 }
 
@@ -124,10 +125,9 @@ impl BlockSearch {
     fn search_piece(&mut self, piece: &[u8]) {
         self.statistics.lines += u64::from(!self.is_inside_line);
         let number = self.statistics.lines;
-        let piece = piece.strip_prefix("\u{feff}".as_bytes()).unwrap_or(piece);
 
-        let is_utf8 = str::from_utf8(piece).is_ok();
-        if !is_utf8 && self.last_invalid_line != number {
+        let text = str::from_utf8(piece);
+        if text.is_err() && self.last_invalid_line != number {
             self.statistics.invalid_lines += 1;
             self.last_invalid_line = number;
         }
@@ -137,9 +137,10 @@ impl BlockSearch {
             self.last_unread_line = number;
         }
 
-        let line = unescape(piece, &mut self.unescaped);
-        let mut count = |value: &[u8], position| self.tally.add(value, number, || cut_excerpt(piece, line, position));
-        LineSearch::run(line, is_utf8, &mut count);
+        let text = text.map_or_else(|_| String::from_utf8_lossy(piece), Cow::from);
+        let written = text.trim_start_matches(['\u{feff}']);
+        let line = unescape(written);
+        LineSearch::run(&line, &mut |value, at| self.tally.add(value, number, || cut_excerpt(written, &line.text, at)));
     }
 }
 
@@ -158,7 +159,7 @@ const REMEMBERED_MAX: usize = 1_750_000;
 const EXCERPT_BYTES: usize = 240;
 
 /// Where a log has a value.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Occurrences {
     /// The number of lines with it.
     pub lines: u64,
@@ -166,7 +167,9 @@ pub struct Occurrences {
     pub first_line: u64,
     /// That line, or its part around the value.
     pub excerpt: String,
-    last_line: u64,
+    /// The number of the last of them.
+    #[serde(skip)]
+    pub last_line: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -190,7 +193,7 @@ struct ValueTally {
 
 impl ValueTally {
     /// Counts a value in the line with this number. `excerpt` is called only for a new value.
-    fn add(&mut self, value: &[u8], number: u64, excerpt: impl FnOnce() -> String) {
+    fn add(&mut self, value: &str, number: u64, excerpt: impl FnOnce() -> String) {
         let key = self.hasher.hash_one(value);
         let occurrences = match self.states.get(&key) {
             Some(ValueState::Miss) => return,
@@ -200,7 +203,7 @@ impl ValueTally {
                 let excerpt = excerpt();
                 self.states.insert(key, ValueState::Pending(self.pending.len() as u32));
                 self.pending.push((key, Occurrences { lines: 1, first_line: number, excerpt, last_line: number }));
-                self.pending_values.push(String::from_utf8_lossy(value).into_owned());
+                self.pending_values.push(value.to_owned());
                 return;
             }
         };
@@ -253,12 +256,12 @@ impl Occurrences {
 }
 
 /// Returns a short line as it was `written`. Of a long one, it returns the part of the unescaped `line` around `position`.
-fn cut_excerpt(written: &[u8], line: &[u8], position: usize) -> String {
+fn cut_excerpt(written: &str, line: &str, position: usize) -> String {
     let line = if written.len() <= EXCERPT_BYTES { written } else { line };
     let start = position.saturating_sub(EXCERPT_BYTES / 2).min(line.len().saturating_sub(EXCERPT_BYTES));
-    let end = line.len().min(start + EXCERPT_BYTES);
+    let [start, end] = [start, start + EXCERPT_BYTES].map(|at| line.floor_char_boundary(at));
 
-    let text = String::from_utf8_lossy(line.get(start..end).unwrap_or_default()).replace(char::is_control, " ");
+    let text = line.get(start..end).unwrap_or_default().replace(char::is_control, " ");
     let [before, after] = [start > 0, end < line.len()].map(|is_cut| if is_cut { "…" } else { "" });
     format!("{before}{}{after}", text.trim())
 }

@@ -41,7 +41,7 @@ fn values_are_found_in_the_fields_of_any_layout() {
     for (line, expected) in [
         (
             "1700000000.123456\tCab\t192.0.2.1\t80\tGET\ta.example\t/gate?x\t1.1",
-            "192.0.2.1 a.example http://a.example/gate?x",
+            "192.0.2.1 a.example http://192.0.2.1/gate?x http://a.example/gate?x",
         ),
         (r#"{"dest_ip":"2001:db8::7","hostname":"a.example","url":"\/p"}"#, "2001:db8::7 a.example http://a.example/p"),
         ("12:00:01 client 192.0.2.1#5353 (a.example): query: a.example. IN A", "192.0.2.1 a.example"),
@@ -66,6 +66,92 @@ fn values_are_found_in_the_fields_of_any_layout() {
     ] {
         assert_eq!(scan(line.as_bytes()).values.join(" "), expected, "{line}");
     }
+}
+
+fn assert_values(cases: &[(&str, &str)]) {
+    for (line, expected) in cases {
+        assert_eq!(scan(line.as_bytes()).values.join(" "), *expected, "{line}");
+    }
+}
+
+#[test]
+fn escapes_are_decoded_by_their_form() {
+    assert_values(&[
+        (r#"{"to":"Ann \u003cann@a.example\u003E"}"#, "ann@a.example a.example"),
+        (r"ping \u0027b\u00fccher.example\u0027 \ud83d\ude00192.0.2.1", "bücher.example 192.0.2.1"),
+        (r#""Client:\t2001:db8::7\r\nPeer:\n::ffff:192.0.2.1""#, "2001:db8::7 192.0.2.1"),
+        (r"[\x22192.0.2.1\x22,\xE2\x80\x9E192.0.2.2\xE2\x80\x9C]", "192.0.2.1 192.0.2.2"),
+        (r"request=http://a.example/p?q\=1&r\=2 msg=x\|192.0.2.1", "http://a.example/p?q=1&r=2 a.example 192.0.2.1"),
+        ("<D>get &quot;http://a.example/p?q=1&amp;r&#61;2&#x26;s&quot;</D>", "http://a.example/p?q=1&r=2&s a.example"),
+        ("http://a.example/p?q&r;200", "http://a.example/p?q&r http://a.example/p?q&r;200 a.example"),
+        ("\x1b[1;32mto\x1b[0m=\x1b[38:5:2m192.0.2.1 www.\x1b[01m\x1b[Ka\x1b[m.example", "192.0.2.1 www.a.example"),
+        (
+            r"\u001b[0m192.0.2.1 \x1B[0m192.0.2.2 \033[0m192.0.2.3 #033[0m192.0.2.4",
+            "192.0.2.1 192.0.2.2 192.0.2.3 192.0.2.4",
+        ),
+        (r#""{\"u\":\"\\u003chttp:\\\/\\\/a.example\\\/p\\u003e\"}""#, "http://a.example/p a.example"),
+        (r#""C:\\Temp\\\n192.0.2.1""#, "192.0.2.1"),
+        (r"\u12 \xZ \09 &#; &é; [ a.example \", "a.example"),
+    ]);
+}
+
+#[test]
+fn only_letters_and_digits_of_any_script_continue_a_word() {
+    assert_values(&[
+        ("Ziel „192.0.2.1“ ist «a.example»", "192.0.2.1 a.example"),
+        ("hôte\u{a0}:\u{a0}192.0.2.1\u{202f}→2001:db8::7…", "192.0.2.1 2001:db8::7"),
+        ("«http://a.example/p»\u{a0}ok", "http://a.example/p http://a.example/p» a.example"),
+        ("büro.example пример.example", "büro.example пример.example"),
+    ]);
+}
+
+#[test]
+fn a_windows_path_keeps_its_names() {
+    let md5 = "012d8cd98f00b204e9800998ecf8427e";
+    for name in ["tool.exe", "run.exe", "x64dbg.exe", "x264.exe", "xcacls.exe", "update.exe", "_a.exe", md5] {
+        for line in
+            [format!(r"\\a.example\x64\{name}"), format!(r"\\\\a.example\\{name}"), format!(r"\\a.example\{name}")]
+        {
+            let values = scan(line.as_bytes()).values;
+            assert!(values.iter().any(|value| value == name) && values[0] == "a.example", "{line}: {values:?}");
+        }
+    }
+}
+
+#[test]
+fn a_path_is_paired_with_each_host_field_and_with_no_other_host() {
+    for (line, expected) in [
+        (r#"{"path":"/d/e.bin","vhost":"a.example"}"#, "a.example/d/e.bin"),
+        (r#"host=a.example ua="Mozilla/5.0 Edg/120.0.0.0" uri=/p"#, "a.example/p"),
+        ("10.0.0.4 a.example 192.0.2.1:8080 /p", "a.example/p 192.0.2.1/p"),
+        ("a.example http://b.example/ c.example/q ann@d.example /p", "b.example/ c.example/q a.example/p"),
+        ("a.example /go?to=b.example&next=/p", "a.example/go?to=b.example&next=/p"),
+        ("GET a.example 80 /p ?q=1 -", "a.example/p?q=1"),
+        ("<Host>a.example</Host><Path>/p</Path>", "a.example/p"),
+        ("{'host': 'a.example', 'path': '/p'}", "a.example/p a.example/p'}"),
+        ("url=a.example/2027/p", "a.example/2027/p"),
+    ] {
+        let values = scan(line.as_bytes()).values;
+        let urls = Vec::from_iter(values.iter().filter_map(|value| value.strip_prefix("http://")));
+        assert_eq!(urls.join(" "), expected, "{line}");
+    }
+}
+
+#[test]
+fn the_version_of_a_product_is_no_address() {
+    assert_values(&[
+        ("Mozilla/5.0 (X11) Chrome/131.0.0.0 OPR/116.0.0.0 Firefox/2.0.0.1", ""),
+        ("HIER_DIRECT/198.18.0.0 DIRECT/192.0.2.1 TERMSRV/192.0.2.2", "198.18.0.0 192.0.2.1 192.0.2.2"),
+        ("Ann/192.0.2.1:1194 gateway/192.0.2.2", "192.0.2.1 192.0.2.2"),
+        ("Connection from /192.0.2.1", "192.0.2.1"),
+    ]);
+}
+
+#[test]
+fn many_hosts_and_paths_cost_little_and_hide_no_host() {
+    let line = String::from_iter((0..5_000).map(|number| format!("h{number}.example,/p{number},")));
+    let values = scan(line.as_bytes()).values;
+    assert!(values.concat().len() < 20 * line.len() && values.contains(&"h4999.example".to_owned()));
 }
 
 #[test]
@@ -128,7 +214,7 @@ fn other_archives_and_documents_are_refused() {
 fn overlapping_urls_cost_little_and_hide_no_host() {
     let line = format!("a.example {} b.example", "=/x".repeat(1_300));
     let values = scan(line.as_bytes()).values;
-    assert!(values.concat().len() < 20 * line.len() && values.ends_with(&["b.example".to_owned()]));
+    assert!(values.concat().len() < 20 * line.len() && values.contains(&"b.example".to_owned()));
 }
 
 #[test]
