@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::io::Read;
 
-use cresset_logscan::{LogScanner, LogStatistics};
+use cresset_logscan::{LogScanner, LogStatistics, Occurrences};
 use cresset_ui::text::format_count_with_noun;
 use serde::Serialize;
 
@@ -24,30 +24,13 @@ pub struct LogReport {
     #[serde(flatten)]
     pub known: LookupTable,
     /// Where the log has each of `values`, in the same order.
-    pub occurrences: Vec<LogOccurrence>,
-    /// The lines that were read.
-    pub lines: u64,
+    pub occurrences: Vec<Occurrences>,
     /// The distinct values that were looked up.
     pub checked_values: u64,
-    /// Lines with bytes that are not UTF-8. Their other text was searched.
-    pub invalid_lines: u64,
-    /// Lines that were searched in pieces.
-    pub long_lines: u64,
-    /// Lines that are not text, and so may hide values.
-    pub unread_lines: u64,
+    #[serde(flatten)]
+    pub statistics: LogStatistics,
     /// Why the log was not checked to its end. The other fields cover the part before.
     pub error: Option<String>,
-}
-
-/// Where a log has a value.
-#[derive(Clone, Debug, Default, Serialize)]
-pub struct LogOccurrence {
-    /// The number of lines with it.
-    pub lines: u64,
-    /// The number of the first of them.
-    pub first_line: u64,
-    /// That line, or its part around the value.
-    pub excerpt: String,
 }
 
 /// Looks up one batch. An error is a sentence for the user.
@@ -69,20 +52,7 @@ pub fn check_log(log: Box<dyn Read + '_>, look_up: BatchLookup<'_>) -> LogReport
 
     let mut check = LogCheck { look_up, report: LogReport::default(), positions: HashMap::new() };
     let error = check.scan(&mut scanner).err();
-
-    let LogStatistics { lines, invalid_lines, long_lines, unread_lines } = scanner.statistics();
-    let hits = scanner.into_hits().into_iter();
-    let occurrences =
-        hits.map(|hit| LogOccurrence { lines: hit.lines, first_line: hit.first_line, excerpt: hit.excerpt });
-    LogReport {
-        occurrences: occurrences.collect(),
-        lines,
-        invalid_lines,
-        long_lines,
-        unread_lines,
-        error,
-        ..check.report
-    }
+    LogReport { statistics: scanner.statistics(), occurrences: scanner.into_hits(), error, ..check.report }
 }
 
 impl LogCheck<'_> {
@@ -162,7 +132,7 @@ impl LogReport {
 
     /// The result in words if there is no hit. It claims nothing about what was not searched.
     pub fn describe_absence(&self) -> &'static str {
-        match (&self.error, self.unread_lines) {
+        match (&self.error, self.statistics.unread_lines) {
             (Some(_), _) => "No hit before the error",
             (None, 0) => "No hit",
             (None, _) => "Not fully searched",
@@ -171,19 +141,21 @@ impl LogReport {
 
     /// Says which part of the log may hide values, if any.
     pub fn describe_unread(&self) -> Option<String> {
-        let lines = format_count_with_noun(self.unread_lines, "line");
+        let lines = format_count_with_noun(self.statistics.unread_lines, "line");
         let remedy = "unpack the file, or export it as text in one encoding";
-        (self.unread_lines > 0).then(|| format!("binary data or another encoding may hide values in {lines}; {remedy}"))
+        (self.statistics.unread_lines > 0)
+            .then(|| format!("binary data or another encoding may hide values in {lines}; {remedy}"))
     }
 
     /// Says how much was read, and which lines were unusual.
     pub fn describe_extent(&self) -> String {
+        let LogStatistics { lines, invalid_lines, long_lines, .. } = self.statistics;
         let mut text = format!(
             "Checked {} in {}.",
             format_count_with_noun(self.checked_values, "distinct value"),
-            format_count_with_noun(self.lines, "line")
+            format_count_with_noun(lines, "line")
         );
-        for (count, what) in [(self.invalid_lines, "with invalid bytes"), (self.long_lines, "of over 256 KiB")] {
+        for (count, what) in [(invalid_lines, "with invalid bytes"), (long_lines, "of over 256 KiB")] {
             if count > 0 {
                 text += &format!(" That includes {} {what}.", format_count_with_noun(count, "line"));
             }

@@ -224,8 +224,8 @@ impl LookupTable {
         // each end of the order of arrival.
         let mut times = Vec::from_iter(objects.iter().map(|object| object.reported_at));
         for finding in resolution.known.iter().filter(|finding| finding.counted.more) {
-            times.extend(find_first_match_report_time(reader, &finding.terms, ScanDirection::OldestFirst)?);
-            times.extend(find_first_match_report_time(reader, &finding.terms, ScanDirection::NewestFirst)?);
+            times.extend(find_first_match_report_time(reader, &finding.candidate.terms, ScanDirection::OldestFirst)?);
+            times.extend(find_first_match_report_time(reader, &finding.candidate.terms, ScanDirection::NewestFirst)?);
         }
 
         let mut holders: Vec<&Holder> = resolution.list_holders().collect();

@@ -331,7 +331,7 @@ fn check_log_file(
         return Err(CommandError::input_error(path, cause, hint));
     }
 
-    Ok(match (has_hits, result.report.known.incomplete || result.report.unread_lines > 0) {
+    Ok(match (has_hits, result.report.known.incomplete || result.report.statistics.unread_lines > 0) {
         (true, _) => ExitCode::Ok,
         (false, false) => ExitCode::NotFound,
         (false, true) => ExitCode::Integrity,

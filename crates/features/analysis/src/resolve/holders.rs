@@ -1,25 +1,24 @@
-//! Finds the values under which a value may be known, and the visible objects that hold each, with what they say about it.
+//! Finds the visible objects that hold each candidate of a value, with what they say about it.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{
-    AuthorisedView, Query, Reader, SearchTerm, TermMatcher, TimelineQuery, ValueMatches, VisibleObject,
-};
+use cresset_hub::access::{AuthorisedView, Query, Reader, TermMatcher, TimelineQuery, ValueMatches, VisibleObject};
 use cresset_hub::detection::{IndicatorReport, ValueAssessment};
 use cresset_hub::sightings::LatestSightingTimes;
-use cresset_interop::benign::{Guard, is_checked};
+use cresset_interop::benign::Guard;
 use cresset_interop::indicator::{Indicator, located_indicators};
-use cresset_interop::observable::{DomainName, Observable, SearchValue};
+use cresset_interop::observable::Observable;
 use cresset_interop::words::beginning;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::UnitKind;
 use cresset_provenance::StoreError;
 
-use super::MatchKind;
-use crate::reference::{ReferenceCatalogue, format_topic};
+use super::candidates::Candidate;
+use super::{Blocking, MatchKind};
 use crate::row::ObjectRow;
 
 /// Candidates that the index is asked about together, before any object is opened.
@@ -59,12 +58,14 @@ pub(super) struct HeldReport {
 
 /// What is known about one candidate.
 pub(crate) struct Finding {
+    pub(crate) candidate: Candidate,
     /// Up to the limit, in the order of their UUIDs.
     pub(crate) counted: ValueMatches<Holder>,
     /// Those and the newest ones, the last to arrive first.
     pub(crate) holders: Vec<Holder>,
-    pub(crate) terms: Vec<SearchTerm>,
     pub(crate) assessment: Option<ValueAssessment>,
+    /// Decided when first needed. Values share their candidates.
+    pub(super) blocking: OnceCell<Blocking>,
 }
 
 pub(super) struct HolderSearch<'a> {
@@ -87,12 +88,11 @@ impl HolderSearch<'_> {
     /// Returns up to `limit` holders for each candidate that has any, by its position.
     pub(super) fn find(
         &self,
-        candidates: &Candidates,
+        candidates: &[Candidate],
         limit: usize,
     ) -> Result<HashMap<usize, ValueMatches<Holder>>, StoreError> {
-        let positions = self.select_indexed(&candidates.terms)?;
-        let sought = Vec::from_iter(positions.iter().filter_map(|position| candidates.all.get(*position)));
-        let terms = Vec::from_iter(positions.iter().filter_map(|position| candidates.terms.get(*position)).cloned());
+        let (positions, sought): (Vec<_>, Vec<_>) = self.select_indexed(candidates)?.into_iter().unzip();
+        let terms = Vec::from_iter(sought.iter().map(|candidate| candidate.terms.clone()));
         if terms.is_empty() {
             return Ok(HashMap::new());
         }
@@ -103,23 +103,19 @@ impl HolderSearch<'_> {
     }
 
     /// The holders that `finding` lacks, in the objects that policy lets the reader block. The others are not opened.
-    pub(super) fn find_further_blockable(
-        &self,
-        candidate: &Candidate,
-        finding: &Finding,
-    ) -> Result<Vec<Holder>, StoreError> {
+    pub(super) fn find_further_blockable(&self, finding: &Finding) -> Result<Vec<Holder>, StoreError> {
         let known = finding.holders.iter().map(|holder| holder.object.visible.handle.object.uuid).collect();
-        let terms = std::slice::from_ref(&finding.terms);
+        let terms = std::slice::from_ref(&finding.candidate.terms);
         let found =
             self.reader.for_blocking().find_others_with_matcher(terms, BLOCKABLE_MAX, &known, |object, matcher| {
-                self.examine(&object, matcher, &[candidate])
+                self.examine(&object, matcher, &[&finding.candidate])
             })?;
         Ok(found.into_iter().flat_map(|holders| holders.results).collect())
     }
 
     /// The holders of one candidate that arrived last.
-    pub(super) fn find_newest(&self, candidate: &Candidate, terms: &[SearchTerm]) -> Result<Vec<Holder>, StoreError> {
-        let query = Query { terms: vec![terms.to_vec()], ..Query::default() };
+    pub(super) fn find_newest(&self, candidate: &Candidate) -> Result<Vec<Holder>, StoreError> {
+        let query = Query { terms: vec![candidate.terms.clone()], ..Query::default() };
         let timeline = TimelineQuery { query, ..TimelineQuery::default() };
         let matcher = TermMatcher::new(&timeline.query.terms);
 
@@ -135,21 +131,18 @@ impl HolderSearch<'_> {
         Ok(holders)
     }
 
-    /// The positions of the candidates that the index may have. Opening a large object costs a look-up for each sought term,
-    /// and most values of a log are in no object.
-    fn select_indexed(&self, terms: &[Vec<SearchTerm>]) -> Result<Vec<usize>, StoreError> {
-        if terms.len() <= PROBE_GROUP {
-            return Ok((0..terms.len()).collect());
-        }
-
-        let mut positions = Vec::new();
-        for (number, group) in terms.chunks(PROBE_GROUP).enumerate() {
-            let query = Query { terms: vec![group.concat()], ..Query::default() };
-            if self.reader.scan_candidates(&query).next().transpose()?.is_some() {
-                positions.extend((number * PROBE_GROUP..).take(group.len()));
+    /// The candidates that the index may have, with their positions. Opening a large object costs a look-up for each sought
+    /// term, and most values of a log are in no object.
+    fn select_indexed<'c>(&self, candidates: &'c [Candidate]) -> Result<Vec<(usize, &'c Candidate)>, StoreError> {
+        let mut indexed = Vec::new();
+        for (number, group) in candidates.chunks(PROBE_GROUP).enumerate() {
+            let terms = group.iter().flat_map(|candidate| candidate.terms.clone()).collect();
+            let query = Query { terms: vec![terms], ..Query::default() };
+            if candidates.len() <= PROBE_GROUP || self.reader.scan_candidates(&query).next().transpose()?.is_some() {
+                indexed.extend((number * PROBE_GROUP..).zip(group));
             }
         }
-        Ok(positions)
+        Ok(indexed)
     }
 
     /// Returns a holder for each of the `sought` candidates that an object has, with the candidate's position.
@@ -170,10 +163,11 @@ impl HolderSearch<'_> {
         }
 
         let mut holders = self.collect_holders(object, &units, sought)?;
-        holders.retain(|position, holder| match sought.get(*position).map(|candidate| candidate.requirement) {
-            Some(Requirement::Indicator) => holder.is_for_detection(),
-            Some(Requirement::Report) => !self.reader.detect_and_remember_catalogue(object),
-            _ => true,
+        holders.retain(|position, holder| match sought.get(*position).map(|candidate| candidate.by) {
+            Some(MatchKind::Value) => true,
+            Some(MatchKind::Name) => !self.reader.detect_and_remember_catalogue(object),
+            // One URL on a host says nothing about the others there, so a wider value needs an indicator that covers it.
+            _ => holder.is_for_detection(),
         });
         Ok(holders.into_iter().collect())
     }
@@ -231,7 +225,7 @@ impl HolderSearch<'_> {
         sighted: LatestSightingTimes,
     ) {
         let covering = candidate.find_covering_value(indicator);
-        if holder.comment.is_none() && (covering.is_some() || candidate.requirement == Requirement::Mention) {
+        if holder.comment.is_none() && (covering.is_some() || candidate.by == MatchKind::Value) {
             holder.comment = indicator.comment.as_deref().map(shorten_comment);
         }
         let Some(covering) = covering else { return };
@@ -242,9 +236,10 @@ impl HolderSearch<'_> {
             holder.attribute = attribute;
         }
 
-        // A network that is too wide to block says nothing about one of its addresses.
+        // A network that is too wide to block says nothing about one of its addresses, nor a benign URL about another.
+        let is_other_url = matches!(covering, Observable::Url(_)) && covering != candidate.value;
         let reduced = Indicator { observables: vec![covering], ..indicator.clone() };
-        let is_guarded = is_wider
+        let is_guarded = (is_wider || is_other_url)
             && self.guard.check_indicator(&reduced).is_some()
             && !self.guard.is_trusted_network(&holder.object.visible.handle.object.uuid, &indicator.value);
         if indicator.to_detect && !is_guarded {
@@ -257,156 +252,4 @@ impl HolderSearch<'_> {
 pub(crate) fn shorten_comment(comment: &str) -> String {
     let start = beginning(comment, COMMENT_CHARS_MAX);
     if start.len() < comment.len() { format!("{start}…") } else { comment.to_owned() }
-}
-
-/// Parent domains that are tried for one name, beginning with the registered one.
-const PARENTS_MAX: usize = 8;
-
-/// What an object must have to count for a candidate.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Requirement {
-    /// The value in any role, also as the host of a URL or in a text.
-    Mention,
-    /// An indicator for detection that covers it. So one URL on a host says nothing about the others there.
-    Indicator,
-    /// The topic, in a report and not in a catalogue.
-    Report,
-}
-
-/// One value to search for.
-pub(super) struct Candidate {
-    pub(super) text: String,
-    pub(super) value: Observable,
-    requirement: Requirement,
-}
-
-/// The distinct candidates of all values of a request.
-#[derive(Default)]
-pub(super) struct Candidates {
-    pub(super) all: Vec<Candidate>,
-    /// The index terms of each.
-    pub(super) terms: Vec<Vec<SearchTerm>>,
-    positions: HashMap<(Requirement, String), usize>,
-}
-
-/// A value of the request, and the positions of its candidates, the closest first.
-pub(super) struct SoughtValue {
-    pub(super) kind: &'static str,
-    pub(super) steps: Vec<(MatchKind, usize)>,
-}
-
-impl Candidates {
-    pub(super) fn add_value(&mut self, text: &str, guard: &Guard, catalogue: &ReferenceCatalogue) -> SoughtValue {
-        let (kind, terms) = detect_type_and_search_terms(text);
-        let value = Observable::read(text);
-        let mut steps = vec![(MatchKind::Value, self.insert(Requirement::Mention, text, &value, || terms))];
-
-        // A benign host is shared or trusted, whatever somebody has reported about it.
-        for (by, wider) in list_wider_values(&value).into_iter().filter(|(_, wider)| guard.check(wider).is_none()) {
-            let text = wider.to_string();
-            let terms = || vec![SearchTerm::Value(SearchValue::read(&text))];
-            steps.push((by, self.insert(Requirement::Indicator, &text, &wider, terms)));
-        }
-
-        if matches!(value, Observable::Text(_))
-            && let Some(entity) = catalogue.find_entity_by_name(text)
-        {
-            let terms = || catalogue.build_search_terms(&entity.topic);
-            steps
-                .push((MatchKind::Name, self.insert(Requirement::Report, &format_topic(&entity.topic), &value, terms)));
-        }
-        SoughtValue { kind, steps }
-    }
-
-    fn insert(
-        &mut self,
-        requirement: Requirement,
-        text: &str,
-        value: &Observable,
-        terms: impl FnOnce() -> Vec<SearchTerm>,
-    ) -> usize {
-        *self.positions.entry((requirement, text.to_owned())).or_insert_with(|| {
-            self.all.push(Candidate { text: text.to_owned(), value: value.clone(), requirement });
-            self.terms.push(terms());
-            self.all.len() - 1
-        })
-    }
-}
-
-impl Candidate {
-    /// Whether block lists can have values of its kind.
-    pub(super) fn can_be_blocked(&self) -> bool {
-        is_checked(&self.value) || DomainName::from_wildcard(&self.text).is_some()
-    }
-
-    /// The value of `indicator` that covers this one as it would in a block list: ports are ignored, a network covers its
-    /// addresses, and a wildcard its names.
-    fn find_covering_value(&self, indicator: &Indicator) -> Option<Observable> {
-        if let Observable::Domain(name) = &self.value
-            && let Some(domain) = indicator.wildcard_domain().filter(|domain| name.is_below(domain))
-        {
-            return Some(Observable::Text(format!("*.{domain}")));
-        }
-
-        let covers = |value: &&Observable| match (value, &self.value) {
-            (Observable::Network(network), Observable::Address(address)) => network.contains(address),
-            (Observable::Network(network), Observable::Network(inner)) => network.contains(inner),
-            (Observable::Service(host, _), own) if Observable::from(host.clone()) == *own => true,
-            (Observable::FileName(file), _) => {
-                self.requirement == Requirement::Mention && file.eq_ignore_ascii_case(&self.text)
-            }
-            (value, own) => *value == own,
-        };
-        let wildcard = || indicator.wildcard_domain().map(|domain| Observable::Text(format!("*.{domain}")));
-        indicator.observables.iter().find(covers).cloned().or_else(|| wildcard().filter(|own| *own == self.value))
-    }
-}
-
-/// The other URLs, the host and the parent domains of a value, the closest first.
-fn list_wider_values(value: &Observable) -> Vec<(MatchKind, Observable)> {
-    let mut wider = Vec::new();
-    if let Observable::Url(url) = value {
-        wider.extend(list_url_variants(url.as_str()).iter().map(|url| (MatchKind::Url, Observable::read(url))));
-    }
-
-    let host = match value {
-        Observable::Url(_) | Observable::Service(..) | Observable::Mailbox(_) => value.parts().pop(),
-        _ => None,
-    };
-    let parents = match host.as_ref().unwrap_or(value) {
-        Observable::Domain(name) => Vec::from_iter(name.registered_parents()),
-        _ => Vec::new(),
-    };
-
-    let skipped = parents.len().saturating_sub(PARENTS_MAX);
-    wider.extend(host.map(|host| (MatchKind::Host, host)));
-    wider.extend(parents.into_iter().skip(skipped).map(|parent| (MatchKind::Parent, Observable::Domain(parent))));
-    wider
-}
-
-/// Logs often lack a request's scheme, and reports its query.
-fn list_url_variants(url: &str) -> Vec<String> {
-    let Some(("http" | "https", rest)) = url.split_once("://") else { return Vec::new() };
-    let without_query = rest.split_once('?').map(|(path, _)| path);
-
-    let forms = [rest].into_iter().chain(without_query);
-    let variants = forms.flat_map(|rest| ["https", "http"].map(|scheme| format!("{scheme}://{rest}")));
-    variants.filter(|variant| variant != url).collect()
-}
-
-/// Whether a value is read as plain text, not as an address, a domain, a hash or the like.
-pub fn is_plain_text_value(value: &str) -> bool {
-    SearchValue::read(value).kind() == "text"
-}
-
-/// Returns the detected type of a value, and the alternative index terms that match it.
-pub fn detect_type_and_search_terms(value: &str) -> (&'static str, Vec<SearchTerm>) {
-    let sought = SearchValue::read(value);
-    match ObjectUuid::parse_hyphenated(value) {
-        Ok(uuid) => ("UUID", vec![SearchTerm::Element(uuid), SearchTerm::Value(sought)]),
-        Err(_) if sought.kind() == "text" => {
-            ("text or tag", vec![SearchTerm::Value(sought), SearchTerm::Tag(value.to_owned())])
-        }
-        Err(_) => (sought.kind(), vec![SearchTerm::Value(sought)]),
-    }
 }

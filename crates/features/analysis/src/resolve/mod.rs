@@ -3,16 +3,18 @@
 //! The search box, pasted lists, logs, `cresset lookup` and assistants all ask here, so they agree. A value is tried as itself,
 //! and then by its host and parent domains. A name is tried as a tag, and then as an entity of the catalogues.
 
+mod candidates;
 mod holders;
 mod resolver;
+mod urls;
 
 use cresset_hub::detection::{ExclusionReason, ValueAssessment};
 use cresset_ui::text::defang;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub use self::candidates::{detect_type_and_search_terms, is_plain_text_value};
 pub(crate) use self::holders::{Holder, shorten_comment};
-pub use self::holders::{detect_type_and_search_terms, is_plain_text_value};
 pub use self::resolver::decide_blocking;
 pub(crate) use self::resolver::{Resolution, explain_benign, find_named_topics, resolve_values};
 
@@ -40,12 +42,12 @@ pub enum ProfileVerdict {
 }
 
 /// What a value was found by.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum MatchKind {
     /// The value itself, or a network or wildcard that covers it.
     Value,
-    /// The same URL with the other scheme, or without its query.
+    /// A URL with the same host and path, and no other query.
     Url,
     /// The host of a URL or port, or the domain of a mailbox.
     Host,

@@ -1,8 +1,8 @@
 //! Combines and scores what is known about a value and about everything above it, or about the entities that a name can
 //! mean, and says whether the block lists have the value.
 
+use std::cell::OnceCell;
 use std::cmp::Reverse;
-use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -27,7 +27,8 @@ use cresset_policy::{Client, ExportSurface};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 
-use super::holders::{Candidate, Candidates, Finding, HeldReport, Holder, HolderSearch, SoughtValue};
+use super::candidates::{Candidate, Candidates};
+use super::holders::{Finding, HeldReport, Holder, HolderSearch};
 use super::{Blocking, IndirectMatch, MatchKind, ProfileVerdict};
 use crate::error::AnalysisError;
 use crate::exploited::ExploitedListStore;
@@ -47,15 +48,6 @@ pub(crate) struct Resolution {
     /// The objects that the verdict rests on.
     pub(crate) finding: Option<Rc<Finding>>,
     pub(crate) blocking: Option<Blocking>,
-}
-
-/// A candidate of a value that some object has.
-#[derive(Clone, Copy)]
-struct KnownStep<'a> {
-    by: MatchKind,
-    position: usize,
-    candidate: &'a Candidate,
-    finding: &'a Rc<Finding>,
 }
 
 impl Resolution {
@@ -113,19 +105,23 @@ fn resolve_with_min_score(
     let mut candidates = Candidates::default();
     let sought = Vec::from_iter(values.iter().map(|value| candidates.add_value(value, &guard, &catalogue)));
     let search = HolderSearch { context, reader: &reader, guard: &guard };
-    let findings = collect_findings(&search, &candidates, limit)?;
+    let findings = collect_findings(&search, &candidates.all, limit)?;
 
-    let known_terms = findings.values().flat_map(|finding| finding.terms.clone()).collect();
+    let known_terms = findings.values().flat_map(|finding| finding.candidate.terms.clone()).collect();
     let mut check = BlockingCheck::new(&search, known_terms, min_score)?;
-    let mut decided = HashMap::new();
 
     let mut resolutions = Vec::with_capacity(values.len());
     for value in &sought {
-        let known = list_known_steps(value, &candidates, &findings);
-        let deciding = select_deciding_steps(&known);
-        let blocking = decide_over_steps(&deciding, &mut check, &mut decided)?;
-        let mut resolution = Resolution { kind: value.kind, blocking, ..combine_findings(&known, &deciding) };
-        if let Some(itself) = value.steps.first().and_then(|(_, position)| candidates.all.get(*position)) {
+        // A name counts only if nothing else is known.
+        let mut known = Vec::from_iter(value.steps.iter().filter_map(|position| findings.get(position).cloned()));
+        if known.len() > 1 {
+            known.retain(|finding| finding.candidate.by != MatchKind::Name);
+        }
+
+        let deciding = select_deciding(&known);
+        let blocking = decide_over_findings(&deciding, &mut check)?;
+        let mut resolution = Resolution { kind: value.kind, blocking, ..combine_findings(known, &deciding) };
+        if let Some(itself) = value.steps.first().and_then(|position| candidates.all.get(*position)) {
             apply_lists_of_values(context, &reader, &guard, itself, &mut resolution)?;
         }
         resolutions.push(resolution);
@@ -146,100 +142,81 @@ pub(crate) fn explain_benign(guard: &Guard, reader: &Reader<'_>, value: &str, is
 /// Finds and assesses the candidates that are known, by their positions.
 fn collect_findings(
     search: &HolderSearch<'_>,
-    candidates: &Candidates,
+    candidates: &[Candidate],
     limit: usize,
 ) -> Result<HashMap<usize, Rc<Finding>>, AnalysisError> {
-    let found = search.find(candidates, limit)?;
     let mut findings = HashMap::new();
-    for (position, counted) in found {
-        let Some((candidate, terms)) = candidates.all.get(position).zip(candidates.terms.get(position)) else {
-            continue;
-        };
+    for (position, counted) in search.find(candidates, limit)? {
+        let Some(candidate) = candidates.get(position).cloned() else { continue };
         let mut holders = counted.results.clone();
         if counted.more {
-            holders.extend(search.find_newest(candidate, terms)?);
+            holders.extend(search.find_newest(&candidate)?);
         }
         holders.sort_by_key(|holder| Reverse(holder.object.visible.handle.timeline_position()));
         holders.dedup_by_key(|holder| holder.object.visible.handle.object.uuid);
 
         let assessment = assess_holders(search.context, search.reader, &holders, counted.more)?;
-        findings.insert(position, Rc::new(Finding { counted, holders, terms: terms.clone(), assessment }));
+        findings
+            .insert(position, Rc::new(Finding { candidate, counted, holders, assessment, blocking: OnceCell::new() }));
     }
     Ok(findings)
 }
 
-/// The known candidates of a value, the closest first. A name counts only if nothing else is known.
-fn list_known_steps<'a>(
-    value: &SoughtValue,
-    candidates: &'a Candidates,
-    findings: &'a HashMap<usize, Rc<Finding>>,
-) -> Vec<KnownStep<'a>> {
-    let mut known = Vec::new();
-    for &(by, position) in &value.steps {
-        if let Some((candidate, finding)) = candidates.all.get(position).zip(findings.get(&position))
-            && (by != MatchKind::Name || known.is_empty())
-        {
-            known.push(KnownStep { by, position, candidate, finding });
-        }
-    }
-    known
-}
-
-/// The steps that can give the verdict, the best first.
-fn select_deciding_steps<'a>(known: &[KnownStep<'a>]) -> Vec<KnownStep<'a>> {
+/// The findings that can give the verdict, the best first.
+fn select_deciding(known: &[Rc<Finding>]) -> Vec<Rc<Finding>> {
     // Block lists and scores ignore ports, and a host's reports include those with any port.
-    let has_host = known.iter().any(|step| step.by == MatchKind::Host);
-    let mut steps = known.to_vec();
-    steps.retain(|step| !(has_host && matches!(step.candidate.value, Observable::Service(..))));
+    let has_host = known.iter().any(|finding| finding.candidate.by == MatchKind::Host);
+    let mut deciding = known.to_vec();
+    deciding.retain(|finding| !(has_host && matches!(finding.candidate.value, Observable::Service(..))));
 
     // An old report of one name must not hide a current one of its domain, unless the name is a false positive.
-    steps.sort_by_key(|step| match derive_verdict(step.finding) {
+    deciding.sort_by_key(|finding| match derive_verdict(finding) {
         ProfileVerdict::Active | ProfileVerdict::FalsePositive => 0,
         ProfileVerdict::Stale | ProfileVerdict::Expired => 1,
         _ => 2,
     });
-    steps
+    deciding
 }
 
 fn derive_verdict(finding: &Finding) -> ProfileVerdict {
     finding.assessment.as_ref().map_or(ProfileVerdict::Reported, ProfileVerdict::from_assessment)
 }
 
-/// A value is blocked if any step blocks it. Otherwise the first gives the reason. Values share candidates, and so `decided`.
-fn decide_over_steps(
-    steps: &[KnownStep<'_>],
+/// A value is blocked if any finding blocks it. Otherwise the first gives the reason.
+fn decide_over_findings(
+    findings: &[Rc<Finding>],
     check: &mut BlockingCheck<'_>,
-    decided: &mut HashMap<(usize, Reach), Blocking>,
 ) -> Result<Option<Blocking>, StoreError> {
     let mut first = None;
-    for step in steps.iter().filter(|step| step.candidate.can_be_blocked()) {
-        let reach = if step.by == MatchKind::Parent { Reach::NamesBelow } else { Reach::Itself };
-        let blocking = match decided.entry((step.position, reach)) {
-            Entry::Occupied(entry) => entry.get().clone(),
-            Entry::Vacant(entry) => entry.insert(check.decide(step.candidate, step.finding, reach)?).clone(),
-        };
-        if blocking.blocked {
-            return Ok(Some(blocking));
+    for finding in findings.iter().filter(|finding| finding.candidate.can_be_blocked()) {
+        let decided = finding.blocking.get().cloned().map_or_else(|| check.decide(finding), Ok)?;
+        if finding.blocking.get_or_init(|| decided.clone()).blocked {
+            return Ok(Some(decided));
         }
-        first.get_or_insert(blocking);
+        first.get_or_insert(decided);
     }
     Ok(first)
 }
 
-fn combine_findings(known: &[KnownStep<'_>], deciding: &[KnownStep<'_>]) -> Resolution {
+fn combine_findings(known: Vec<Rc<Finding>>, deciding: &[Rc<Finding>]) -> Resolution {
     let Some((closest, best)) = known.first().zip(deciding.first()) else { return Resolution::default() };
-    let has_own_objects = closest.by == MatchKind::Value;
-    let is_reported_port = has_own_objects
-        && closest.finding.assessment.is_some()
-        && matches!(closest.candidate.value, Observable::Service(..));
-    let is_itself = best.by == MatchKind::Value || (is_reported_port && best.by == MatchKind::Host);
+    let has_own_objects = closest.candidate.by == MatchKind::Value;
+    let is_reported_port =
+        has_own_objects && closest.assessment.is_some() && matches!(closest.candidate.value, Observable::Service(..));
+    let by = best.candidate.by;
+    let is_itself = by == MatchKind::Value || (is_reported_port && by == MatchKind::Host);
+
+    // The candidate for a URL is the URL itself, so only a report says how it is known.
+    let report = best.holders.iter().flat_map(|holder| &holder.reports).next();
+    let url = report.filter(|_| by == MatchKind::Url).and_then(|held| held.indicator.observables.first());
+    let value = url.map_or_else(|| best.candidate.text.clone(), Observable::to_string);
 
     Resolution {
-        verdict: derive_verdict(best.finding),
-        matched: (!is_itself).then(|| IndirectMatch { by: best.by, value: best.candidate.text.clone() }),
+        verdict: derive_verdict(best),
+        matched: (!is_itself).then_some(IndirectMatch { by, value }),
         has_own_objects,
-        known: known.iter().map(|step| step.finding.clone()).collect(),
-        finding: Some(best.finding.clone()),
+        known,
+        finding: Some(best.clone()),
         ..Resolution::default()
     }
 }
@@ -347,13 +324,7 @@ pub(crate) fn find_named_topics(
 }
 
 const ONLY_ITSELF: &str = "its parent is listed as a host name, which does not block the names below it";
-
-/// What a block list entry for a candidate must block.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Reach {
-    Itself,
-    NamesBelow,
-}
+const ONLY_URL: &str = "only its URL is listed, which does not block the host";
 
 /// The indicators of an object that a list may have.
 enum ServedIndicators {
@@ -411,24 +382,25 @@ impl<'a> BlockingCheck<'a> {
     }
 
     /// Decides from all reports of a candidate, and of the networks and wildcards that cover it.
-    fn decide(&mut self, candidate: &Candidate, finding: &Finding, reach: Reach) -> Result<Blocking, StoreError> {
+    fn decide(&mut self, finding: &Finding) -> Result<Blocking, StoreError> {
+        let candidate = &finding.candidate;
         let is_valid = finding.assessment.is_some_and(|assessment| assessment.exclusion_reason(0).is_none());
-        let blocking = self.decide_from_holders(&finding.holders, reach, is_valid)?;
+        let blocking = self.decide_from_holders(&finding.holders, candidate, is_valid)?;
 
         // The reports beyond the finding's limit are read only if they can change the answer.
         let is_settled = (blocking.blocked && is_valid) || self.search.guard.check(&candidate.value).is_some();
         if is_settled || !finding.counted.more {
             return Ok(blocking);
         }
-        let further = self.search.find_further_blockable(candidate, finding)?;
-        self.decide_from_holders(&[finding.holders.as_slice(), &further].concat(), reach, false)
+        let further = self.search.find_further_blockable(finding)?;
+        self.decide_from_holders(&[finding.holders.as_slice(), &further].concat(), candidate, false)
     }
 
     /// `is_valid` says that the unread reports do not dispute the value.
     fn decide_from_holders(
         &mut self,
         holders: &[Holder],
-        reach: Reach,
+        candidate: &Candidate,
         is_valid: bool,
     ) -> Result<Blocking, StoreError> {
         let reports = holders.iter().flat_map(|holder| holder.reports.iter().map(move |held| (holder, held)));
@@ -439,8 +411,9 @@ impl<'a> BlockingCheck<'a> {
             let Some(value) = blocklist::values(&held.indicator).into_iter().next() else { continue };
             let object = &holder.object.visible;
             let checked = self.check_report(&object.handle, held, &value)?;
-            let has_reach =
-                checked.counts_for(Use::Block) && checked.report.is_valid_at(self.now) && reach.is_met_by(&value);
+            let has_reach = checked.counts_for(Use::Block)
+                && checked.report.is_valid_at(self.now)
+                && candidate.is_blocked_by(&value);
 
             // Without a dispute, further reports can only raise the score.
             if has_reach && is_undisputed && self.find_exclusion(&[checked]).is_none() {
@@ -458,7 +431,8 @@ impl<'a> BlockingCheck<'a> {
             self.count_sources(&mut entry)?;
             let reason = match self.find_exclusion(&entry.reports) {
                 None if entry.has_reach => return Ok(Blocking::by_entry(text)),
-                None => ONLY_ITSELF.to_owned(),
+                None if candidate.by == MatchKind::Parent => ONLY_ITSELF.to_owned(),
+                None => ONLY_URL.to_owned(),
                 Some(exclusion) => exclusion.to_string(),
             };
             first_reason.get_or_insert(reason);
@@ -550,12 +524,5 @@ impl<'a> BlockingCheck<'a> {
         };
         let schema = self.search.context.access.formats().schema(&object.view().share().media_type);
         Ok(ServedIndicators::Only(indicators(schema, object.view()).map(|indicator| indicator.uuid).collect()))
-    }
-}
-
-impl Reach {
-    /// A wildcard that covers a name also covers those below it.
-    fn is_met_by(self, value: &BlockListValue) -> bool {
-        self == Self::Itself || value.form.variant(BlockListSyntax::Rpz) == Some(1) || value.text.starts_with("*.")
     }
 }

@@ -199,6 +199,66 @@ async fn a_log_gives_each_known_value_once_and_sightings_only_on_request() {
     assert_eq!(sightings().await[0]["seen"], 1);
 }
 
+async fn start_with_urls() -> (TestGateway, String) {
+    let (hub, key) = start().await;
+    let urls = [
+        "http://heron-gate.org/in.php?id=7&os=w",
+        "http://45.66.80.1:8081/arm7",
+        "https://heron-bank.org/",
+        "http://45.66.80.2:8081/",
+        "https://heron-blog.org/?p=3",
+        "https://github.com/heron/raw?file=1",
+        "https://github.com/heron/kit",
+        "https://github.com/",
+    ];
+    let urls = urls.map(|url| json!({ "type": "url", "value": url, "to_ids": true }));
+    publish(&hub, 3, "Lures", &["tlp:green", "PAP:GREEN"], json!(urls)).await;
+    (hub, key)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_known_url_answers_for_as_much_of_it_as_a_log_has() {
+    let (hub, _) = start_with_urls().await;
+    let gate = "http://heron-gate.org/in.php?id=7&os=w";
+    for (line, expected) in [
+        (r"request=http://heron-gate.org/in.php?id\=7&os\=w", gate),
+        ("GET heron-gate.org 80 /in.php ?id=7&os=w", gate),
+        ("GET heron-gate.org 80 /in.php id=7&os=w", gate),
+        ("GET https://heron-gate.org/in.php? - HIER_DIRECT/45.66.81.1", gate),
+        ("GET heron-gate.org 80 /in.php ?id=8", ""),
+        ("GET http://heron-gate.org/in.php?id=8 http://heron-gate.org/in.php5", ""),
+        ("GET http://www.heron-gate.org/in.php", ""),
+        (r#"{"url":"/arm7","port":8081,"hostname":"45.66.80.1"}"#, "http://45.66.80.1:8081/arm7"),
+        (r#"{"hostname":"other.org","referrer":"http://45.66.80.1/","url":"/arm7"}"#, ""),
+        // On a guarded host, the query may be all that tells one user's page from another's.
+        ("GET https://github.com/heron/raw?", ""),
+        ("GET http://github.com/heron/kit?tab=1", "https://github.com/heron/kit"),
+        // DNS and TLS logs have only the host.
+        ("query[A] heron-bank.org from 10.0.0.4", "heron-bank.org"),
+        ("CONNECT heron-bank.org:443", "heron-bank.org"),
+        ("dst=45.66.80.2", "45.66.80.2"),
+        ("mail.heron-bank.org heron-gate.org heron-blog.org 45.66.80.1 github.com", ""),
+    ] {
+        let report = as_operator(&hub, |reader| {
+            let mut look_up = |request| Ok(look_up_values(&hub.context, reader, &request).unwrap());
+            check_log(Box::new(line.as_bytes()), &mut look_up)
+        });
+        assert_eq!(Vec::from_iter(report.list_hits().map(|row| row.value.as_str())).join(" "), expected, "{line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_host_of_a_root_url_takes_a_sighting_but_is_not_blocked() {
+    let (hub, key) = start_with_urls().await;
+    let profile = ask(&hub, &key, "/search/profile", json!({ "value": "heron-bank.org" })).await;
+    assert_eq!(profile["verdict"], "active");
+    assert_eq!(profile["blocking"]["reason"], "only its URL is listed, which does not block the host");
+
+    let request = SightingRequest { values: vec!["heron-bank.org".to_owned()] };
+    let response = as_operator(&hub, |reader| report_sightings(&hub.context, reader, request, "log").unwrap());
+    assert_eq!(response.reported, 1);
+}
+
 #[test]
 fn a_failed_look_up_ends_a_log_with_an_error() {
     let report = check_log(Box::new(b"a.example".as_slice()), &mut |_| Err("the hub is away".to_owned()));

@@ -18,6 +18,7 @@ use cresset_gateway::GatewayContext;
 use cresset_gateway::limits::search_with_padded_latency;
 use cresset_hub::access::Reader;
 use cresset_interop::words::beginning;
+use cresset_logscan::Occurrences;
 use cresset_protocol::object::marking::Tlp;
 use cresset_ui::text::{format_count_with_noun, format_number};
 use cresset_ui::{
@@ -31,7 +32,7 @@ use tokio::time::{Duration, Instant, timeout};
 
 use crate::error::{AnalysisError, QueryError};
 use crate::export::{ResultExportFormat, select_output_target};
-use crate::logs::{LogOccurrence, LogReport, check_log};
+use crate::logs::{LogReport, check_log};
 use crate::lookup::{
     LIST_BYTES_MAX, LookupRequest, LookupRow, LookupTable, ReportGroup, group_by_report, look_up_values,
 };
@@ -121,7 +122,7 @@ struct ListPage<'t> {
     id: Option<String>,
     results: Option<ListResults<'t>>,
     /// Where a log has each value.
-    occurrences: HashMap<String, LogOccurrence>,
+    occurrences: HashMap<String, Occurrences>,
 }
 
 struct ListResults<'t> {
@@ -246,14 +247,14 @@ async fn render_list(viewer: Viewer, mut form: FormFields, id: Option<String>, e
     render_with_status(page.form.status(), &page)
 }
 
-fn parse_occurrences(form: &FormFields, excerpts: &[String]) -> HashMap<String, LogOccurrence> {
+fn parse_occurrences(form: &FormFields, excerpts: &[String]) -> HashMap<String, Occurrences> {
     let rows = form.raw("values").lines().zip(form.raw("counts").lines()).enumerate();
     let parsed = rows.filter_map(|(position, (value, counts))| {
         let (lines, first_line) = counts.split_once(' ')?;
         let excerpt = excerpts.get(position).cloned().unwrap_or_default();
         Some((
             value.to_owned(),
-            LogOccurrence { lines: lines.parse().ok()?, first_line: first_line.parse().ok()?, excerpt },
+            Occurrences { lines: lines.parse().ok()?, first_line: first_line.parse().ok()?, excerpt, last_line: 0 },
         ))
     });
     parsed.collect()
@@ -283,7 +284,7 @@ impl ListPage<'_> {
         }
     }
 
-    fn find_occurrence(&self, row: &LookupRow) -> Option<&LogOccurrence> {
+    fn find_occurrence(&self, row: &LookupRow) -> Option<&Occurrences> {
         self.occurrences.get(&row.value)
     }
 
