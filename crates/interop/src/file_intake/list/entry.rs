@@ -445,17 +445,13 @@ impl LinkStatistics {
     pub(super) fn find_ambiguity(&self, position: usize, entry: &ListValue) -> Option<TypeAmbiguity> {
         let is_unmarked = !entry.is_announced && !entry.is_defanged;
         if entry.type_name == "email-src" {
-            let is_contact = is_unmarked && self.is_likely_contact(&entry.value);
+            let is_contact = is_unmarked && (self.are_mailboxes_rare || is_abuse_contact(&entry.value));
             return is_contact.then_some(TypeAmbiguity::ContactOrIndicator);
         }
 
         let (host, url) = split_undefanged_url(entry)?;
         let is_link = is_research_site(host) || (is_unmarked && self.is_likely_report_link(position, host, url));
         is_link.then_some(TypeAmbiguity::LinkOrIndicator)
-    }
-
-    fn is_likely_contact(&self, mailbox: &str) -> bool {
-        is_abuse_contact(mailbox) || (self.are_mailboxes_rare && has_any_word(&split_words(mailbox), CONTACTS))
     }
 
     /// Whether a plain URL stands out from the indicators by its position, spelling or words.

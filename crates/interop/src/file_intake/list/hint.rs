@@ -84,6 +84,8 @@ const MACHINES: &str = "host hosts machine machines system systems systeme clien
                         workstations device devices computers rechner accounts users";
 const STATES: &str = "infected compromised vulnerable exposed scanned infizierte kompromittierte verwundbare";
 const OWNERS: &str = "our customer customers constituent constituents internal interne kunden unsere";
+/// The owners that are certainly not the attacker, who has customers and internal servers too.
+const OWN: &str = "our unsere";
 const BENIGN: &str = "benign legitimate legit harmless clean goodware whitelist whitelisted allowlist allowlisted \
                       allowed falsepositive falsepositives fp knowngood nonmalicious notmalicious donotblock \
                       harmlos gutartig legitim unbedenklich fehlalarm légitime bénin legítimo legittimo";
@@ -200,6 +202,11 @@ pub(super) fn mentions_victim_machines(words: &[String]) -> bool {
     let is_owned = has_any_word(words, OWNERS)
         && (has_any_word(words, MACHINES) || has_any_word(words, "ip ips addresses servers"));
     (is_state || is_owned) && !has_hostile_word(words)
+}
+
+/// Whether a word names an owner of machines who may be on either side.
+pub(super) fn is_uncertain_owner(word: &str) -> bool {
+    has_word(OWNERS, word) && !has_word(OWN, word)
 }
 
 /// Whether a verdict, a remark or a heading calls its values harmless.

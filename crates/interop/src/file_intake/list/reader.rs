@@ -23,6 +23,7 @@ use super::{cell, known};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, RestrictionSigns};
 use crate::values::labelling::escape_for_display;
+use crate::values::observable::in_text;
 
 /// Maximum tables per list. Inferring a table's columns costs as much as reading a few hundred rows.
 const TABLES_MAX: usize = 10_000;
@@ -248,8 +249,8 @@ impl<'c> ListReader<'c> {
             Some((key, _)) if !cell::has_only_values(cursor.line) => Some(key),
             _ => None,
         };
-        if self.section.is_victim_section() && !key.is_some_and(|key| hint::has_hostile_word(&split_words(key))) {
-            row.mark_as_victims();
+        if !key.is_some_and(|key| hint::has_hostile_word(&split_words(key))) {
+            row.entries = row.entries.into_iter().map(|entry| self.section.assign_role(entry)).collect();
         }
         row.is_benign |= self.section.is_benign;
         for entry in &mut row.entries {
@@ -436,6 +437,8 @@ impl<'c> ListReader<'c> {
         if outcome == LineOutcome::NotUnderstood {
             let (kind, what) = if is_comment(cursor.line) {
                 (NoteKind::Comment, "is a comment, which is not shared")
+            } else if in_text(cursor.line).next().is_some() {
+                (NoteKind::DroppedValue, "is not understood and not shared")
             } else {
                 (NoteKind::NotUnderstood, "is not understood and not shared")
             };
@@ -478,9 +481,7 @@ impl ListReader<'_> {
         }
 
         line::add_remarks_of_statement(&mut row, comment, &[statement.description.trim(), trailing_remark]);
-        if self.section.is_victim_section() {
-            row.mark_as_victims();
-        }
+        row.entries = row.entries.into_iter().map(|entry| self.section.assign_role(entry)).collect();
         row.is_benign |= self.section.is_benign;
         self.previous = PreviousLine::Value;
         self.add_row(cursor, row)

@@ -25,6 +25,8 @@ pub(super) struct LineLocation {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum NoteKind {
     Restriction,
+    /// A line that is not understood and has a value. A report's prose must not crowd it out.
+    DroppedValue,
     NotUnderstood,
     Ambiguous,
     Partial,
@@ -42,7 +44,7 @@ pub(super) struct ListReport {
     columns: Vec<ColumnUse>,
     known_columns: HashSet<ColumnUse>,
     lines: Vec<ReportedLine>,
-    quoted: [Vec<String>; 7],
+    quoted: [Vec<String>; 8],
     /// The lines that a note quotes as not understood.
     quoted_lines: HashSet<LineLocation>,
     unread: Vec<UnreadLine>,
@@ -158,7 +160,7 @@ impl ListReport {
 
     pub(super) fn add_line_note(&mut self, kind: NoteKind, line: LineLocation, what: &str, quote: &str) {
         let is_quoted = self.add_quoting_note(kind, &self.format_location(line), what, quote);
-        if is_quoted && matches!(kind, NoteKind::NotUnderstood | NoteKind::Comment) {
+        if is_quoted && matches!(kind, NoteKind::DroppedValue | NoteKind::NotUnderstood | NoteKind::Comment) {
             self.quoted_lines.insert(line);
         }
     }

@@ -279,8 +279,8 @@ impl<'r> RowReader<'r> {
             if let Some(role) = self.host_role {
                 entry = apply_host_role(role, column, entry, self.is_abuse_report);
             }
-            if self.section.is_victim_section() && !column.is_hostile {
-                entry = entry.into_victim();
+            if !column.is_hostile {
+                entry = self.section.assign_role(entry);
             }
             self.row.entries.push(entry);
         }

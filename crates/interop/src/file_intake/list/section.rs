@@ -39,6 +39,8 @@ struct VictimHeading {
     depth: usize,
     /// Whether it has subheadings, such as `IP addresses:`, which then do not end it. Unknown until the next line.
     has_subheadings: Option<bool>,
+    /// Otherwise it may be about the attacker's customers, and its values wait for review.
+    is_certain: bool,
 }
 
 /// The number of `#` or `=` before a heading.
@@ -60,8 +62,13 @@ impl SectionContext {
         if self.expects_link { TypeHint::Reference } else { self.hint }
     }
 
-    pub(super) const fn is_victim_section(&self) -> bool {
-        self.victims.is_some()
+    /// Gives a value the role that a heading about victims states or suggests.
+    pub(super) fn assign_role(&self, entry: ListValue) -> ListValue {
+        match &self.victims {
+            Some(heading) if heading.is_certain => entry.into_victim(),
+            Some(_) => ListValue { has_unknown_role: !entry.is_digest(), ..entry },
+            None => entry,
+        }
     }
 
     /// Reads a heading in a list of indicators, and remembers what it says about the values below it. "MD5 hashes"
@@ -97,7 +104,10 @@ impl SectionContext {
         self.end_victim_section_unless_subheading(&words, topic, depth);
         let names_victims = self.is_victim_heading(line, &words);
         if names_victims {
-            self.victims = Some(VictimHeading { depth, has_subheadings: None });
+            let certain_words = Vec::from_iter(words.iter().filter(|word| !hint::is_uncertain_owner(word)).cloned());
+            let is_below_victims = self.victims.as_ref().is_some_and(|heading| heading.is_certain);
+            let is_certain = is_below_victims || self.is_victim_heading(line, &certain_words);
+            self.victims = Some(VictimHeading { depth, has_subheadings: None, is_certain });
         }
 
         // Prepare for the lines below. After "Full report:", a URL is a reference and not an indicator.
@@ -166,7 +176,8 @@ impl SectionContext {
 
     /// Processes a line such as `Victim: Example Ltd`, which that victim's hosts may follow.
     pub(super) fn begin_victim_section(&mut self) {
-        self.victims.get_or_insert(VictimHeading { depth: 0, has_subheadings: Some(false) });
+        let heading = VictimHeading { depth: 0, has_subheadings: Some(false), is_certain: true };
+        self.victims.get_or_insert(heading).is_certain = true;
     }
 
     pub(super) fn apply_prose_line(&mut self, line: &str) {

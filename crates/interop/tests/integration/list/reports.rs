@@ -110,6 +110,42 @@ fn networks_are_listed_and_their_contacts_are_not() {
 }
 
 #[test]
+fn a_rare_mailbox_is_context_unless_it_is_defanged_or_announced() {
+    let report = "C2:\n192.0.2.1\n\nWrite to the authors at\nmedia@team.example\n";
+    check(&[
+        (report, "ip-dst 192.0.2.1; ~email-src media@team.example"),
+        ("192.0.2.1\nbill@bad[.]example\n", "ip-dst 192.0.2.1; email-src bill@bad.example"),
+        ("192.0.2.1\nSenders:\nbill@bad.example\n", "ip-dst 192.0.2.1; email-src bill@bad.example"),
+    ]);
+    let notes = import(report.as_bytes(), &[]).unwrap().notes;
+    assert!(notes.iter().any(|note| note.contains("contact address")), "{notes:?}");
+}
+
+#[test]
+fn hosts_of_customers_wait_for_review_unless_they_are_ours() {
+    for heading in ["The group leases the servers below to its customers:", "Internal hosts:"] {
+        let RenderedList { attributes, notes, .. } = import(format!("{heading}\n192.0.2.1\n").as_bytes(), &[]).unwrap();
+        assert!(attributes[0].starts_with("ip-dst 192.0.2.1"), "{attributes:?}");
+        assert!(notes.iter().any(|note| note.ends_with("so it waits for review: `192.0.2.1`")), "{notes:?}");
+    }
+    check(&[
+        ("Servers of our customers:\n192.0.2.1\n", "~target-machine 192.0.2.1"),
+        ("Infected customer hosts:\n192.0.2.1\n", "~target-machine 192.0.2.1"),
+        ("Victims:\nInternal hosts:\n192.0.2.1\n", "~target-machine 192.0.2.1"),
+    ]);
+}
+
+#[test]
+fn prose_does_not_crowd_a_dropped_value_out_of_the_notes() {
+    let prose = String::from_iter((1..=25).map(|day| format!("Nothing else happened on day {day} of the case.\n")));
+    for value in ["192.0.2.9", "https://a.example/up", "a[.]example"] {
+        let report = format!("{prose}It sends the files to {value}, at night.\n\nC2:\n192.0.2.1\n");
+        let notes = import(report.as_bytes(), &[]).unwrap().notes;
+        assert!(notes[0].starts_with("line 26 ") && notes[0].contains(value), "{notes:?}");
+    }
+}
+
+#[test]
 fn a_name_among_file_names_is_a_file_name() {
     check(&[
         (
