@@ -389,11 +389,12 @@ impl UnitRow {
         self.is_cut |= excerpt.len() < text.len();
         *chars_left -= length;
 
+        let lines = Vec::from_iter(excerpt.lines().map(|line| escape_untrusted(&line.replace('\t', " "))));
         match length {
             0 => {}
-            1..=LINE_CHARS_MAX if roles.has(main_roles) => self.texts.push(escape_untrusted(&excerpt)),
-            1..=LINE_CHARS_MAX => self.remarks.push(escape_untrusted(&excerpt)),
-            _ => self.folded.push(excerpt.lines().map(escape_untrusted).collect::<Vec<_>>().join("\n")),
+            1..=LINE_CHARS_MAX if roles.has(main_roles) => self.texts.push(lines.join(" ")),
+            1..=LINE_CHARS_MAX => self.remarks.push(lines.join(" ")),
+            _ => self.folded.push(lines.join("\n")),
         }
     }
 }
