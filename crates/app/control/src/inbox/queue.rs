@@ -15,6 +15,7 @@ use cresset_gateway::work::{WorkItem, WorkKind, WorkSource, WorkState};
 use cresset_hub::access::{AccessAction, AccountId, OutputTarget, Principal, Reader};
 use cresset_hub::error::ServiceError;
 use cresset_hub::log::two_person::derive_user_number;
+use cresset_interop::alert::Severity;
 use cresset_policy::{Client, ClientKind};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_protocol::object::marking::Tlp;
@@ -100,7 +101,10 @@ impl WorkQueue {
         let overdue = items.iter().filter_map(WorkItem::pending_deadline).filter(|deadline| *deadline <= now).count();
 
         items.sort_by_cached_key(|item| {
-            (!item.is_open(), item.pending_deadline().unwrap_or(u64::MAX), Reverse(item.severity), item.since)
+            // The severity of a TLP:RED alert is not known until somebody opens it.
+            let is_alert = matches!(item.kind, WorkKind::Alert | WorkKind::Escalation);
+            let severity = item.severity.or(is_alert.then_some(Severity::High));
+            (!item.is_open(), Reverse(severity), item.pending_deadline().unwrap_or(u64::MAX), item.since)
         });
         let total = items.len();
         keep_first_of_each_kind(&mut items);
