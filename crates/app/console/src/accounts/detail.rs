@@ -191,7 +191,7 @@ async fn update_rights_and_groups(viewer: &Viewer, account: &Account, form: &For
     update_and_record_account(viewer, account, "rights", change).await
 }
 
-/// Sets the sector, by which warnings and policies select a constituent.
+/// Sets the sector, by which warnings and policies select a constituent, for all accounts of its organisation.
 async fn update_sector(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
     if !account.is_constituent() {
         return Err(PageError::bad_request("Only a constituent has a sector."));
@@ -199,7 +199,13 @@ async fn update_sector(viewer: &Viewer, account: &Account, form: &FormFields) ->
 
     let unknown = || PageError::bad_request("Choose one of the listed sectors.");
     let sector = form.optional_text("sector").map(|name| Sector::from_name(&name).ok_or_else(unknown)).transpose()?;
-    update_and_record_account(viewer, account, "sector", move |account| account.organisation.sector = sector).await
+
+    let accounts = viewer.context().accounts.snapshot();
+    let colleagues = accounts.organisation_accounts(account.organisation.uuid).filter(|one| one.is_constituent());
+    for one in Vec::from_iter(colleagues.cloned()) {
+        update_and_record_account(viewer, &one, "sector", move |account| account.organisation.sector = sector).await?;
+    }
+    Ok(())
 }
 
 /// Stores a change, and writes it to the activity record under the name of its `action`.

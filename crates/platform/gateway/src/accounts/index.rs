@@ -270,7 +270,7 @@ impl AccountTransaction {
     }
 
     /// Validates an account, and adds it or replaces the one with the same id.
-    pub(super) fn validate_and_upsert(&mut self, account: Account) -> Result<(), AccountError> {
+    pub(super) fn validate_and_upsert(&mut self, mut account: Account) -> Result<(), AccountError> {
         validate_account(&account)?;
         if let Some(credential) = self.index.find_duplicate_credential(&account) {
             return Err(AccountError::invalid(format!("another account has this {credential}")));
@@ -281,6 +281,11 @@ impl AccountTransaction {
             Some(old) => self.changed.erases |= replaces_personal_data(old, &account),
             None if self.index.count() >= ACCOUNTS_MAX => {
                 return Err(AccountError::invalid(format!("this hub has {ACCOUNTS_MAX} accounts already")));
+            }
+            None if account.is_constituent() => {
+                let mut colleagues = self.index.organisation_accounts(account.organisation.uuid);
+                let shared = colleagues.find_map(|colleague| colleague.organisation.sector);
+                account.organisation.sector = account.organisation.sector.or(shared);
             }
             None => {}
         }
