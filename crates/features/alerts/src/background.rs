@@ -87,11 +87,12 @@ impl AlertService {
         }
     }
 
-    /// Logs pending lifecycle steps, withdraws orphaned early warnings and sends one receipt. Returns whether more
+    /// Logs pending lifecycle steps, ends early warnings with their alerts and sends one receipt. Returns whether more
     /// receipts may be pending.
     pub(crate) fn run_maintenance_round(&self) -> Result<bool, ServiceError> {
         self.log_pending_alert_steps()?;
         self.withdraw_orphaned_warnings()?;
+        self.clear_ended_warnings()?;
         self.send_next_receipt()
     }
 
@@ -184,7 +185,7 @@ const TOPIC: &str = "alert step";
 /// Tells whether an alert's current version is its first, an update or its all-clear.
 fn classify_sending_step(row: &AlertRow) -> AlertStep {
     match row.handle.object.version.0 {
-        _ if row.cleared => AlertStep::Cleared,
+        _ if row.is_all_clear => AlertStep::Cleared,
         1 => AlertStep::Sent,
         _ => AlertStep::Updated,
     }

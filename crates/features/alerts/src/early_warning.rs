@@ -15,7 +15,9 @@ use cresset_protocol::object::marking::{IdentifierRole, Marking, Tlp};
 
 use crate::author::AlertAuthor;
 use crate::error::{AlertError, alert_not_found_error, not_sent_error};
-use crate::forms::{EarlyWarningForm, default_acknowledgement_deadline, new_time_ordered_id, trim_non_empty};
+use crate::forms::{
+    EarlyWarningForm, UpdateForm, default_acknowledgement_deadline, new_time_ordered_id, trim_non_empty,
+};
 use crate::release::{AlertRelease, build_exclusive_addressing, build_urgent_parameters};
 use crate::service::AlertService;
 use crate::views::{AlertSendResult, EarlyWarningChannel, EarlyWarningDraft};
@@ -230,6 +232,29 @@ impl AlertService {
             if let Some(class) = self.withdrawals.latest_withdrawal_class(&alert)? {
                 let reason = format!("the alert {} that it passes on was withdrawn", alert.hyphenated());
                 self.withdrawals.withdraw(&LocalWithdrawalRequest { uuid, class, reason, by: "alerts".to_owned() })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the all-clear of this hub's early warnings whose alerts have ended. Their recipients may not have the alert.
+    pub(crate) fn clear_ended_warnings(&self) -> Result<(), ServiceError> {
+        let _writing = self.writing.lock();
+        let index = self.lock_and_refresh_index()?;
+        let ended = index.alerts.values().filter(|row| row.own && row.cleared && !row.is_all_clear);
+        let ended = Vec::from_iter(ended.map(|row| row.id()));
+        drop(index);
+
+        for id in ended {
+            let sent = self.publish_next_version(&AlertAuthor::service(), &id, |parser, before| Alert {
+                cleared: true,
+                ..parser.build_updated_alert(before, &UpdateForm::default())
+            });
+            match sent.map_err(ServiceError::from) {
+                Ok(_) => {}
+                Err(error) if self.publisher.check_ready().is_err() => return Err(error),
+                // Policy forbids it. That must not hold up the others, or the receipts.
+                Err(error) => tracing::warn!(warning = %id.hyphenated(), %error, "cannot send the all-clear"),
             }
         }
         Ok(())

@@ -113,9 +113,9 @@ pub struct UpdateForm {
     pub severity: String,
     /// A new kind.
     pub kind: String,
-    /// Replaces the sectors.
+    /// Replaces the sectors; `none` removes them.
     pub sectors: Vec<String>,
-    /// Replaces the countries.
+    /// Replaces the countries; `none` removes them.
     pub countries: Vec<String>,
     /// Adds related objects.
     pub related: Vec<String>,
@@ -345,9 +345,13 @@ impl AlertFormParser {
     }
 }
 
-/// Returns the `new` list, unless the form has left it empty.
+/// Returns the `new` list, unless the form has left it empty. `none` stands for an empty one.
 fn replace_list_unless_empty(new: Vec<String>, old: Vec<String>) -> Vec<String> {
-    if new.is_empty() { old } else { new }
+    match new.as_slice() {
+        [] => old,
+        [only] if only.eq_ignore_ascii_case("none") => Vec::new(),
+        _ => new,
+    }
 }
 
 /// Generates a time-ordered UUID, so that alerts sent within the same second sort correctly.

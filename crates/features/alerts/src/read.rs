@@ -11,6 +11,7 @@ use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_protocol::membership::contacts::Contact;
 use cresset_protocol::object::marking::Tlp;
 
+use crate::author::AlertAuthor;
 use crate::service::{AlertIndex, AlertRow, AlertService, MessageRow};
 use crate::views::{
     AlertDetail, AlertEntry, AlertFilter, AlertRecipientStatus, DutyContact, Escalation, HubName, LIMIT_MAX,
@@ -49,6 +50,24 @@ impl AlertService {
             }
         }
         Ok(entries)
+    }
+
+    /// The alerts that the reader sees, and whose all-clear was stored at or after a time.
+    pub fn list_cleared_since(&self, reader: &Reader<'_>, since: u64) -> Result<Vec<AlertEntry>, ServiceError> {
+        let fits = |row: &&Arc<AlertRow>| row.cleared && row.handle.stored.0 >= since;
+        let rows = Vec::from_iter(self.lock_and_refresh_index()?.alerts.values().filter(fits).cloned());
+        rows.iter().rev().filter_map(|row| self.build_entry(reader, row).transpose()).take(LIMIT_MAX).collect()
+    }
+
+    /// An alert and its early warnings, if they have ended. This reads as the service: never show the entries.
+    pub fn list_ended_with(&self, id: &ObjectUuid) -> Result<Vec<AlertEntry>, ServiceError> {
+        let index = self.lock_and_refresh_index()?;
+        let rows = index.alerts.get(id).into_iter().chain(index.iter_early_warnings_about(id));
+        let rows = Vec::from_iter(rows.filter(|row| row.cleared).cloned());
+        drop(index);
+
+        let reader = self.reader(&AlertAuthor::service());
+        rows.iter().filter_map(|row| self.build_entry(&reader, row).transpose()).collect()
     }
 
     /// Returns the list entry for one alert, or `None` if it is absent or hidden.

@@ -107,9 +107,6 @@ impl AlertService {
     }
 
     /// Sends the next version of an open alert of this hub. `build_next` makes it from the current version.
-    ///
-    /// Both an update and the closing all-clear are sent this way. An early warning, which is an alert forwarded to
-    /// the EU's crisis networks, must pass two more checks.
     fn send_next_version(
         &self,
         author: &AlertAuthor,
@@ -118,8 +115,17 @@ impl AlertService {
     ) -> Result<AlertSendResult, AlertError> {
         // Hold the lock until the end, so that two updates cannot start from the same version.
         let _writing = self.writing.lock();
-        let entry = self.find_changeable_alert(author, id)?;
+        self.check_alert_is_changeable(author, id)?;
+        self.publish_next_version(author, id, build_next)
+    }
 
+    /// The caller holds the lock `writing`. An early warning must pass two more checks than an alert.
+    pub(crate) fn publish_next_version(
+        &self,
+        author: &AlertAuthor,
+        id: &ObjectUuid,
+        build_next: impl FnOnce(&mut AlertFormParser, Alert) -> Alert,
+    ) -> Result<AlertSendResult, AlertError> {
         // `floor` is the current version's TLP label and handling rules.
         let view = self.publisher.open_local_version(id).map_err(ServiceError::from)?.and_then(|(_, view)| view);
         let current = view.as_ref().and_then(Alert::from_view).ok_or_else(alert_not_found_error)?;
@@ -131,7 +137,7 @@ impl AlertService {
         parser.faults.into_result()?;
 
         // Early warnings also go to mail and webhook channels, which the publisher's own checks do not cover.
-        if entry.early_warning {
+        if alert.warns_of.is_some() {
             self.publisher.check_ready().map_err(not_sent_error)?;
             if self.needs_second_approval(&alert, floor.as_ref())? {
                 return Err(not_sent_error(NEEDS_SECOND_PERSON).into());
@@ -143,7 +149,7 @@ impl AlertService {
         let release = self.plan_release(&alert, floor.as_ref(), parameters)?;
 
         // That step also detects victims and personal data, which an early warning must not contain.
-        if entry.early_warning
+        if alert.warns_of.is_some()
             && let Some(field) = find_identifying_fields(&release).first()
         {
             return Err(
@@ -153,8 +159,8 @@ impl AlertService {
         Ok(self.publish_release(author, release)?)
     }
 
-    /// Finds an alert. Fails unless this hub sent it, `author` may change it, and it is still open.
-    fn find_changeable_alert(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<AlertEntry, AlertError> {
+    /// Fails unless this hub sent the alert, `author` may change it, and it is still open.
+    fn check_alert_is_changeable(&self, author: &AlertAuthor, id: &ObjectUuid) -> Result<(), AlertError> {
         let entry = self.find_entry(&self.reader(author), id)?.ok_or_else(alert_not_found_error)?;
         if !entry.own {
             let error = ServiceError::usage_error("only the hub that sent an alert can update or clear it");
@@ -165,7 +171,7 @@ impl AlertService {
             let error = ServiceError::usage_error("the all-clear has already been given for this alert");
             return Err(error.with_hint("send a new alert").into());
         }
-        Ok(entry)
+        Ok(())
     }
 
     /// Releases a new alert, early warning or message, which then belongs to its author's organisation.

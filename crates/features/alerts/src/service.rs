@@ -28,13 +28,17 @@ use crate::views::{EarlyWarningChannel, HubName};
 /// Changes that the index remembers. Whoever is further behind lists all alerts again.
 const RECENT_CHANGES_MAX: usize = 64;
 
+#[derive(Clone)]
 pub(crate) struct AlertRow {
     pub(crate) handle: ObjectHandle,
     pub(crate) own: bool,
     /// The strictest TLP label of the alert's units.
     pub(crate) tlp: Tlp,
     pub(crate) exercise: bool,
+    /// Whether it has its all-clear, or is an early warning whose alert has.
     pub(crate) cleared: bool,
+    /// Whether this version is the all-clear.
+    pub(crate) is_all_clear: bool,
     pub(crate) aware_at: Option<u64>,
     pub(crate) acknowledge_by: Option<u64>,
     pub(crate) warns_of: Option<ObjectUuid>,
@@ -108,13 +112,20 @@ impl AlertIndex {
             Self { quarantines, generation: self.generation, case_changes: self.case_changes + 1, ..Self::default() };
     }
 
-    fn add_alert(&mut self, row: AlertRow) {
+    fn add_alert(&mut self, mut row: AlertRow) {
         let id = row.id();
+
+        // An early warning ends with its alert, whichever of them arrives first.
+        row.cleared |= row.warns_of.and_then(|alert| self.alerts.get(&alert)).is_some_and(|alert| alert.cleared);
+        let ending = self.iter_early_warnings_about(&id).filter(|warning| row.cleared && !warning.cleared);
+        let ending = Vec::from_iter(ending.map(|warning| AlertRow { cleared: true, ..AlertRow::clone(warning) }));
+
         self.references.extend(row.warns_of.map(|alert| (alert, id)));
         self.unlogged.insert(id);
         self.unreceipted.extend(row.wants_receipt.then_some(id));
         self.record_alert_change(&row);
         self.alerts.insert(id, Arc::new(row));
+        ending.into_iter().for_each(|warning| self.add_alert(warning));
     }
 
     fn add_message(&mut self, row: MessageRow) {
@@ -414,6 +425,7 @@ impl AlertService {
             tlp: alert.tlp,
             exercise: alert.exercise,
             cleared: alert.cleared,
+            is_all_clear: alert.cleared,
             aware_at: alert.aware_at,
             acknowledge_by: alert.acknowledge_by,
             warns_of: parse_optional_uuid(alert.warns_of.as_deref()),

@@ -18,7 +18,7 @@ use cresset_interop::intelmq::INTELMQ_MEDIA_TYPE;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_messages::Locale;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::view::VerifiedView;
 use cresset_provenance::StoreError;
@@ -267,7 +267,7 @@ impl ConcernService {
         Ok(recipients)
     }
 
-    /// The open warnings that concern an account, the most severe first. `reader` is the account's own.
+    /// The open and the recently ended warnings that concern an account. `reader` is the account's own.
     pub(crate) fn list_warnings(
         &self,
         reader: &Reader<'_>,
@@ -277,42 +277,39 @@ impl ConcernService {
             return Ok(Vec::new());
         }
 
+        let mut entries = list_open_warnings(&self.alerts, reader)?;
+        entries.extend(list_ended_warnings(&self.alerts, reader, self.hub.now().0.saturating_sub(ALL_CLEAR_SHOWN_S))?);
+
         let mut warnings = Vec::new();
-        for entry in list_open_warnings(&self.alerts, reader)?.into_iter().take_while(|_| !reader.is_cancelled()) {
-            warnings.extend(self.match_warning(reader, account, entry)?.filter(WarningConcern::is_open_and_relevant));
+        for entry in entries.into_iter().take_while(|_| !reader.is_cancelled()) {
+            warnings.extend(self.match_warning(reader, account, entry)?.filter(WarningConcern::is_relevant));
         }
         Ok(warnings)
     }
 
-    /// A warning for a mail to the account. `None` unless it is open, and the account may be sent it and why it is
+    /// A warning for a mail to the account. `None` unless the account may be sent it and, while it is open, why it is
     /// concerned.
-    pub fn find_open_warning(
-        &self,
-        account: &Account,
-        id: &ObjectUuid,
-    ) -> Result<Option<WarningConcern>, ServiceError> {
-        self.find_relevant_warning(&self.account_reader(account).for_forwarding(Exit::Notify), account, id)
+    pub fn find_warning(&self, account: &Account, id: &ObjectUuid) -> Result<Option<WarningConcern>, ServiceError> {
+        self.find_sendable_warning(&self.account_reader(account).for_forwarding(Exit::Notify), account, id)
     }
 
-    /// The state of a warning, if [`Self::find_open_warning`] would find it. This is for staff, so it is not recorded as a
+    /// The state of a warning, if [`Self::find_warning`] would find it. This is for staff, so it is not recorded as a
     /// read by the account.
-    pub fn find_open_warning_entry(
-        &self,
-        account: &Account,
-        id: &ObjectUuid,
-    ) -> Result<Option<AlertEntry>, ServiceError> {
+    pub fn find_warning_entry(&self, account: &Account, id: &ObjectUuid) -> Result<Option<AlertEntry>, ServiceError> {
         let reader = self.account_reader(account).for_forwarding(Exit::Notify).for_internal_use();
-        Ok(self.find_relevant_warning(&reader, account, id)?.map(|warning| warning.entry))
+        Ok(self.find_sendable_warning(&reader, account, id)?.map(|warning| warning.entry))
     }
 
-    fn find_relevant_warning(
+    fn find_sendable_warning(
         &self,
         reader: &Reader<'_>,
         account: &Account,
         id: &ObjectUuid,
     ) -> Result<Option<WarningConcern>, ServiceError> {
         let Some(entry) = self.alerts.find_entry(reader, id)? else { return Ok(None) };
-        Ok(self.match_warning(reader, account, entry)?.filter(WarningConcern::is_open_and_relevant))
+
+        // An all-clear also goes to those whom only an earlier version concerned.
+        Ok(self.match_warning(reader, account, entry)?.filter(|warning| warning.entry.cleared || warning.is_relevant()))
     }
 
     /// Compares a warning with an account, whether or not it concerns it. `None` if its content is withheld.
@@ -323,7 +320,6 @@ impl ConcernService {
         mut entry: AlertEntry,
     ) -> Result<Option<WarningConcern>, ServiceError> {
         let Some(alert) = entry.alert.take() else { return Ok(None) };
-        entry.cleared |= self.is_source_cleared(reader, &alert)?;
 
         let mut items = Vec::new();
         for id in list_related_ids(&alert) {
@@ -334,26 +330,14 @@ impl ConcernService {
         Ok(Some(WarningConcern { sector: find_named_sector(&alert, account), entry, alert, items }))
     }
 
-    /// An early warning repeats another alert, and ends with that one's all-clear.
-    fn is_source_cleared(&self, reader: &Reader<'_>, alert: &Alert) -> Result<bool, ServiceError> {
-        let Some(source) = alert.warns_of.as_deref().and_then(|id| ObjectUuid::parse_hyphenated(id).ok()) else {
-            return Ok(false);
-        };
-        Ok(self.alerts.find_entry(reader, &source)?.is_some_and(|source| source.cleared))
-    }
-
     /// The constituents that a warning concerns by what a staff member's `reader` sees, those with a named asset first.
-    /// `None` if it is hidden, cleared or TLP:RED. Not all of them may read it: see [`Self::find_open_warning`].
+    /// `None` if it is hidden or TLP:RED. Not all of them may read it: see [`Self::find_warning`].
     pub fn find_warned_accounts(
         &self,
         reader: &Reader<'_>,
         id: &ObjectUuid,
     ) -> Result<Option<Vec<WarnedAccount>>, ServiceError> {
-        let open = self.alerts.find_entry(reader, id)?.filter(|entry| !entry.cleared);
-        let Some(alert) = open.and_then(|entry| entry.alert) else { return Ok(None) };
-        if self.is_source_cleared(reader, &alert)? {
-            return Ok(None);
-        }
+        let Some(alert) = self.alerts.find_entry(reader, id)?.and_then(|entry| entry.alert) else { return Ok(None) };
 
         let mut with_asset = HashSet::new();
         for related in list_related_ids(&alert) {
@@ -411,6 +395,7 @@ fn iter_values_vulnerabilities_and_fixes(reason: &AssetMatchReason) -> impl Iter
 }
 
 const COUNTED_MAX: usize = 2_000;
+const ALL_CLEAR_SHOWN_S: u64 = 7 * SECONDS_PER_DAY;
 
 /// A warning as one account sees it.
 #[derive(Clone, Debug)]
@@ -437,14 +422,26 @@ pub struct WarnedAccount {
 
 /// The open alerts that a reader sees: the most severe first, exercises last. It blocks.
 pub fn list_open_warnings(alerts: &AlertService, reader: &Reader<'_>) -> Result<Vec<AlertEntry>, ServiceError> {
-    let mut open = alerts.list(reader, &AlertFilter { open: true, since: None, limit: COUNTED_MAX })?;
+    Ok(rank_distinct_warnings(alerts.list(reader, &AlertFilter { open: true, since: None, limit: COUNTED_MAX })?))
+}
+
+/// Like [`list_open_warnings`], for those that got their all-clear at or after a time.
+pub fn list_ended_warnings(
+    alerts: &AlertService,
+    reader: &Reader<'_>,
+    since: u64,
+) -> Result<Vec<AlertEntry>, ServiceError> {
+    Ok(rank_distinct_warnings(alerts.list_cleared_since(reader, since)?))
+}
+
+fn rank_distinct_warnings(mut entries: Vec<AlertEntry>) -> Vec<AlertEntry> {
     // Skip an early warning whose source alert is also listed, because it repeats that alert.
-    let ids: HashSet<String> = open.iter().map(|entry| entry.id.clone()).collect();
-    open.retain(|entry| {
+    let ids: HashSet<String> = entries.iter().map(|entry| entry.id.clone()).collect();
+    entries.retain(|entry| {
         !entry.alert.as_ref().and_then(|alert| alert.warns_of.as_ref()).is_some_and(|id| ids.contains(id))
     });
-    open.sort_by_key(|entry| (entry.exercise, Reverse(entry.severity())));
-    Ok(open)
+    entries.sort_by_key(|entry| (entry.exercise, Reverse(entry.severity())));
+    entries
 }
 
 /// The objects that have an alert's details, each once.
@@ -482,8 +479,8 @@ impl WarningConcern {
         actions
     }
 
-    fn is_open_and_relevant(&self) -> bool {
-        !self.entry.cleared && (self.sector.is_some() || !self.items.is_empty())
+    fn is_relevant(&self) -> bool {
+        self.sector.is_some() || !self.items.is_empty()
     }
 }
 

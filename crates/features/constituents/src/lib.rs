@@ -23,7 +23,7 @@ mod service;
 mod tests;
 
 pub use self::audience::{ConcernedAccount, ConcernedAccounts, ExploitedNews, MATCHED_MEDIA_TYPES};
-pub use audience::{WarnedAccount, WarningConcern, list_open_warnings, list_related_ids};
+pub use audience::{WarnedAccount, WarningConcern, list_ended_warnings, list_open_warnings, list_related_ids};
 pub use control::{PREVIEWED_MAX, ProductPreview};
 pub use csv::{render_concerned_accounts_csv, render_concerns_csv};
 pub use exploited::ExploitedConcern;

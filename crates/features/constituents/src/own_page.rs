@@ -232,8 +232,11 @@ impl ConcernService {
 
         if page.is_start {
             let warnings = self.list_warnings(reader, account)?;
-            let cards = warnings.iter().map(|warning| Card::from_warning(warning, &page.locale)).collect();
-            page.add_section("page-warnings", cards, None);
+            for (heading, is_cleared) in [("page-warnings", false), ("page-cleared", true)] {
+                let listed = warnings.iter().filter(|warning| warning.entry.cleared == is_cleared);
+                let cards = listed.map(|warning| Card::from_warning(warning, &page.locale)).collect();
+                page.add_section(heading, cards, None);
+            }
             self.add_exploited(&mut page, account)?;
         }
 

@@ -501,13 +501,13 @@ fn compose_warning(
     let concerns = &sources.concerns;
     let Ok(id) = ObjectUuid::parse_hyphenated(&passed.alert) else { return Ok(None) };
     // Nobody has passed on a version that arrived meanwhile.
-    let current = concerns.find_open_warning(account, &id)?;
-    let Some(warning) = current.filter(|warning| warning.entry.version == passed.version) else { return Ok(None) };
+    let current = concerns.find_warning(account, &id)?;
+    let Some(warning) = current.filter(|warning| passed.is_current(&warning.entry)) else { return Ok(None) };
 
     let locale = concerns.locale_of(account);
     let entry = &warning.entry;
-    let mut notice =
-        Notice::new(&sources.hub.name(), NotificationTopic::Concerns, entry.tlp, locale.text("mail-warning"));
+    let heading = locale.text(if entry.cleared { "page-cleared" } else { "mail-warning" });
+    let mut notice = Notice::new(&sources.hub.name(), NotificationTopic::Concerns, entry.tlp, heading);
     notice.id = Some(entry.id.clone());
     notice.is_exercise = entry.exercise;
     notice.locale = locale.clone();
@@ -542,7 +542,9 @@ fn add_content(notice: &mut Notice, warning: &WarningConcern, account: &str, cei
 
     let objects = items.iter().map(|item| format_digest_entry(item, ceiling, &locale));
     notice.add_list(&Vec::from_iter(warning.describe_sector(&locale).into_iter().chain(objects)));
-    notice.add_paragraph(locale.text("what-to-do"));
-    notice.add_list(&carried.list_actions(&locale));
+    if !entry.cleared {
+        notice.add_paragraph(locale.text("what-to-do"));
+        notice.add_list(&carried.list_actions(&locale));
+    }
     notice.content = json!({ "account": account, "alert": alert, "items": carried.items, "exploited": [] });
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use cresset_alerts::AlertEntry;
 use cresset_gateway::connector::ConnectorHandle;
 use cresset_hub::error::ServiceError;
 use cresset_hub::tables::TableRows;
@@ -43,11 +44,29 @@ pub(crate) struct PassedWarning {
     pub(crate) accepted: Option<u64>,
     /// Whether that notice lacked the content, because of the channel's ceiling.
     pub(crate) is_withheld: bool,
+    /// An early warning can end without a new version.
+    #[serde(default)]
+    pub(crate) is_all_clear: bool,
 }
 
 impl PassedWarning {
+    pub(crate) fn new(entry: &AlertEntry, account: String, since: u64) -> Self {
+        let (alert, version, is_all_clear) = (entry.id.clone(), entry.version, entry.cleared);
+        Self { alert, version, account, since, accepted: None, is_withheld: false, is_all_clear }
+    }
+
     pub(crate) fn row_name(&self) -> String {
-        format!("passed/{}/{}/{}", self.alert, self.version, self.account)
+        let version = if self.is_all_clear { "end".to_owned() } else { self.version.to_string() };
+        format!("passed/{}/{version}/{}", self.alert, self.account)
+    }
+
+    pub(crate) fn into_item_and_row(self) -> (OutboxItem, StateRow) {
+        let row = encode_state_row(self.row_name(), &self);
+        (OutboxItem::Warning(self), row)
+    }
+
+    pub(crate) fn is_current(&self, entry: &AlertEntry) -> bool {
+        self.is_all_clear == entry.cleared && (self.is_all_clear || self.version == entry.version)
     }
 }
 
@@ -88,6 +107,12 @@ impl Outbox {
     /// Reads a state row. An unreadable row also gives `None`, which resets its collector.
     pub(crate) fn load_state<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, StoreError> {
         self.rows.get_json(name)
+    }
+
+    /// The accounts to which any version of a warning was passed on.
+    pub(crate) fn list_told_accounts(&self, alert: &str) -> Result<BTreeSet<String>, StoreError> {
+        let names = self.rows.list_names(format!("passed/{alert}/"))?;
+        Ok(names.iter().filter_map(|name| Some(name.rsplit_once('/')?.1.to_owned())).collect())
     }
 
     /// Writes a state row without waiting for the disk, so a crash may lose it.

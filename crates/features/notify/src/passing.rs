@@ -10,7 +10,7 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_ui::StatusTone;
 
 use crate::channel::Channel;
-use crate::outbox::{OutboxItem, PassedWarning, encode_state_row};
+use crate::outbox::PassedWarning;
 use crate::service::Notifier;
 
 /// How far the current version of a warning has reached one account, from least to most.
@@ -78,7 +78,7 @@ impl Notifier {
         Ok(self.find_reach(&self.current_channels(), account, id, &mut Vec::new())?.describe())
     }
 
-    /// The constituents that a warning concerns by what `reader` sees. `None` if it is hidden, cleared or TLP:RED. Blocking.
+    /// The constituents that a warning concerns by what `reader` sees. `None` if it is hidden or TLP:RED. Blocking.
     pub(crate) fn list_recipients(
         &self,
         reader: &Reader<'_>,
@@ -104,9 +104,7 @@ impl Notifier {
 
         for (position, channel) in self.current_channels().iter().enumerate() {
             let unsent = recipients.iter().flat_map(|recipient| &recipient.unsent).filter(|(at, _)| *at == position);
-            let (items, rows): (Vec<_>, Vec<_>) = unsent
-                .map(|(_, passed)| (OutboxItem::Warning(passed.clone()), encode_state_row(passed.row_name(), passed)))
-                .unzip();
+            let (items, rows): (Vec<_>, Vec<_>) = unsent.map(|(_, passed)| passed.clone().into_item_and_row()).unzip();
             if !items.is_empty() {
                 channel.outbox.enqueue_with_state(items, rows)?;
             }
@@ -122,18 +120,11 @@ impl Notifier {
         id: &ObjectUuid,
         unsent: &mut Vec<(usize, PassedWarning)>,
     ) -> Result<Reach, ServiceError> {
-        let Some(entry) = self.concerns.find_open_warning_entry(account, id)? else { return Ok(Reach::Hidden) };
+        let Some(entry) = self.concerns.find_warning_entry(account, id)? else { return Ok(Reach::Hidden) };
 
         let mut furthest = Reach::NoChannel;
         for (position, channel) in channels.iter().enumerate() {
-            let notice = PassedWarning {
-                alert: entry.id.clone(),
-                version: entry.version,
-                account: account.id.to_string(),
-                since: channel.sources.hub.now().0,
-                accepted: None,
-                is_withheld: false,
-            };
+            let notice = PassedWarning::new(&entry, account.id.to_string(), channel.sources.hub.now().0);
             let reach = match channel.outbox.load_state::<PassedWarning>(&notice.row_name())? {
                 Some(PassedWarning { accepted: Some(at), is_withheld: false, .. }) => Reach::Accepted(at),
                 Some(PassedWarning { accepted: Some(at), .. }) => {
@@ -146,7 +137,8 @@ impl Notifier {
                 }
                 Some(_) => Reach::Queued,
                 None if channel.config.serves(account) => {
-                    unsent.push((position, notice));
+                    // An all-clear goes by itself, and only to those who were told.
+                    unsent.extend((!entry.cleared).then_some((position, notice)));
                     Reach::NotSent
                 }
                 None => Reach::NoChannel,

@@ -18,8 +18,8 @@ use crate::activity::{ActivitySnapshot, DailyCount, HISTORY_DAYS, HubCountries};
 use crate::bursts::Bursts;
 use crate::correlation::PeriodCorrelation;
 use crate::developments::{
-    REPORT_FORMATS, add_concerned_by_period, collect_newly_exploited_entries, collect_pinned_and_top_reports,
-    collect_warning_entries,
+    REPORT_FORMATS, add_concerned_by_period, collect_ended_warnings, collect_newly_exploited_entries,
+    collect_pinned_and_top_reports, collect_warning_entries,
 };
 use crate::draft::{DraftTexts, DraftView, EntryBasis, EntryState};
 use crate::entries::{
@@ -46,6 +46,7 @@ pub(crate) struct ComposedReport {
 /// The sections of a [`Report`] that list entries or objects.
 struct Sections {
     warnings: TruncatedList<ReportedAlert>,
+    ended_warnings: TruncatedList<ReportedAlert>,
     campaigns: TruncatedList<Campaign>,
     overlaps: TruncatedList<ValueOverlap>,
     vulnerabilities: Option<TruncatedList<Vulnerability>>,
@@ -115,7 +116,8 @@ fn collect_sections(
     let opener = entries.opener;
     let selection = &period.selection;
 
-    let warnings = collect_warning_entries(entries, alerts)?;
+    let warnings = collect_warning_entries(entries, alerts, &period.time_span())?;
+    let ended_warnings = collect_ended_warnings(entries, alerts, &period.time_span())?;
 
     // Then patterns across objects: topics and values that several countries report, exploited vulnerabilities, and
     // unusually busy weeks (bursts).
@@ -144,6 +146,7 @@ fn collect_sections(
     let shows_vulnerabilities = opener.exploited.has_complete_list() || vulnerabilities.total > 0;
     Ok(Sections {
         warnings,
+        ended_warnings,
         campaigns,
         overlaps,
         vulnerabilities: shows_vulnerabilities.then_some(vulnerabilities),
@@ -212,6 +215,7 @@ fn assemble_report(
 
         affected: sections.affected,
         warnings: sections.warnings,
+        ended_warnings: sections.ended_warnings,
         reports: sections.reports,
         bursts: sections.bursts,
         campaigns: sections.campaigns,

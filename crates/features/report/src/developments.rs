@@ -5,10 +5,11 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use cresset_alerts::{Alert, AlertService, Severity};
 use cresset_analysis::exploited::{Day, Vulnerability};
-use cresset_constituents::{MATCHED_MEDIA_TYPES, list_open_warnings, list_related_ids};
+use cresset_constituents::{MATCHED_MEDIA_TYPES, list_ended_warnings, list_open_warnings, list_related_ids};
 use cresset_hub::access::{ObjectHandle, ObjectTimes, Query};
 use cresset_hub::error::ServiceError;
 use cresset_hub::text::escape_untrusted;
@@ -39,18 +40,17 @@ const REPORTS_MAX: usize = 10;
 const WARNINGS_MAX: usize = 25;
 const SUBJECTS_MAX: usize = 4;
 
-/// Lists the open warnings that the audience may see, except those that the analyst has dropped.
+/// Lists the period's warnings that are still open and that the audience may see, except those that the analyst has dropped.
 pub(crate) fn collect_warning_entries(
     entries: &mut EntryCollector<'_>,
     alerts: &AlertService,
+    period: &Range<u64>,
 ) -> Result<TruncatedList<ReportedAlert>, ServiceError> {
     let opener = entries.opener;
     let mut section = TruncatedList { entries: Vec::new(), total: 0 };
 
     for entry in list_open_warnings(alerts, &opener.reader)? {
-        let Ok(uuid) = ObjectUuid::parse_hyphenated(&entry.id) else { continue };
-        let Some(opened) = opener.open(&uuid)? else { continue };
-        let Some(alert) = Alert::from_view(&opened.view) else { continue };
+        let Some((opened, alert)) = open_warning_of_period(opener, &entry.id, period)? else { continue };
 
         // Find which of the organisations that this hub serves the alert concerns.
         let concerned = find_concerned_by_warning(entries, &opened.citation.uuid, &alert)?;
@@ -77,6 +77,46 @@ pub(crate) fn collect_warning_entries(
     }
 
     Ok(section)
+}
+
+/// Lists the period's warnings that have ended. They ask for no action, so they are no entries of the first page.
+pub(crate) fn collect_ended_warnings(
+    entries: &mut EntryCollector<'_>,
+    alerts: &AlertService,
+    period: &Range<u64>,
+) -> Result<TruncatedList<ReportedAlert>, ServiceError> {
+    let opener = entries.opener;
+    let mut section = TruncatedList { entries: Vec::new(), total: 0 };
+
+    let ended = list_ended_warnings(alerts, &opener.reader, period.start)?;
+    for entry in ended.iter().filter(|entry| opener.draft.entry_state(&entry.id) != EntryState::Dropped) {
+        let Some((opened, alert)) = open_warning_of_period(opener, &entry.id, period)? else { continue };
+
+        section.total += 1;
+        if section.entries.len() >= WARNINGS_MAX {
+            entries.tracker.raise_labels_for_object(ReportPart::Warnings, &opened);
+            continue;
+        }
+        entries.tracker.record_citation(ReportPart::Warnings, &opened);
+        section.entries.push(describe_alert(&alert, opened.citation.clone(), opener.locale.to_local_day(entry.stored)));
+    }
+
+    Ok(section)
+}
+
+/// `None` if the warning began after the period, or the audience may not see it.
+fn open_warning_of_period<'a>(
+    opener: &ReportObjectReader<'a>,
+    id: &str,
+    period: &Range<u64>,
+) -> Result<Option<(AudienceFilteredObject<'a>, Alert)>, ServiceError> {
+    let Ok(uuid) = ObjectUuid::parse_hyphenated(id) else { return Ok(None) };
+    if opener.reader.list_version_handles(&uuid)?.iter().all(|version| version.stored.0 >= period.end) {
+        return Ok(None);
+    }
+
+    let Some(opened) = opener.open(&uuid)? else { return Ok(None) };
+    Ok(Alert::from_view(&opened.view).map(|alert| (opened, alert)))
 }
 
 /// Describes an alert for the report, with its untrusted texts cleaned.

@@ -133,6 +133,9 @@ impl Report {
         let warnings = self.warnings.entries.iter().map(|warning| self.format_warning(warning));
         write_list(out, "Open warnings", append_omitted_count(warnings, self.warnings.omitted_count()), "None.");
 
+        let ended = self.ended_warnings.entries.iter().map(|warning| self.format_warning(warning));
+        write_list(out, "All clear", append_omitted_count(ended, self.ended_warnings.omitted_count()), "");
+
         let pinned = self.reports.entries.iter().map(|development| format_citation(&development.object));
         write_list(out, "Pinned objects", pinned.collect(), "");
 

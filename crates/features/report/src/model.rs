@@ -73,8 +73,10 @@ pub struct Report {
     pub indicators: CountRow,
     /// The objects of each day.
     pub daily: Vec<CountRow>,
-    /// The alerts that are open when the report is made, most severe first.
+    /// The alerts that were open in the period and still are, most severe first.
     pub warnings: TruncatedList<ReportedAlert>,
+    /// Those that were open in the period, and have their all-clear by now.
+    pub ended_warnings: TruncatedList<ReportedAlert>,
     /// The pinned objects, and the period's leading reports and advisories.
     pub reports: TruncatedList<Development>,
     /// Bursts in the full weeks that end with the period.
@@ -156,7 +158,7 @@ pub struct CitedObject {
     pub country: Option<String>,
 }
 
-/// An open alert.
+/// An alert of the period.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReportedAlert {
     pub object: CitedObject,

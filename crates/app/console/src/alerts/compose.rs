@@ -106,21 +106,23 @@ pub(super) async fn update_alert(
     }
 
     let author = forms::identify_author(&viewer);
-    match alerts.send_update(&author, parse_object_id(&id)?, read_update_form(&fields)).await {
+    match alerts.send_update(&author, parse_object_id(&id)?, read_update_form(&fields, &entry)).await {
         Ok(sent) => redirect_or_show_warnings(&viewer, sent, entry.path()),
         Err(error) => add_form_error(&mut fields, error).and_then(|()| render_update_form(&viewer, entry, fields)),
     }
 }
 
 /// Reads the fields of an alert's update. The alert service validates them.
-fn read_update_form(fields: &FormFields) -> UpdateForm {
+fn read_update_form(fields: &FormFields, entry: &AlertEntry) -> UpdateForm {
+    // The form showed the lists unless the alert is TLP:RED, so an empty one was emptied.
+    let or_none = |list: Vec<String>| if list.is_empty() && entry.alert.is_some() { vec!["none".into()] } else { list };
     UpdateForm {
         note: fields.text_area("note"),
         title: fields.text("title").to_owned(),
         description: fields.text_area("description"),
         severity: fields.text("severity").to_owned(),
-        sectors: fields.get_all("sectors"),
-        countries: split_form_field_into_words(fields, "countries"),
+        sectors: or_none(fields.get_all("sectors")),
+        countries: or_none(split_form_field_into_words(fields, "countries")),
         related: read_related_objects(fields),
         acknowledge_by: fields.text("acknowledge_by").to_owned(),
         ..UpdateForm::default()

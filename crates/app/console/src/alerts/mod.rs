@@ -241,7 +241,7 @@ struct ConstituentsCard {
 }
 
 impl ConstituentServices {
-    /// `None` for an alert that is cleared or TLP:RED, which no constituent is shown.
+    /// `None` for an alert that is TLP:RED, which no constituent is shown.
     fn build_card(&self, reader: &Reader<'_>, id: &ObjectUuid) -> Result<Option<ConstituentsCard>, PageError> {
         let Some(concerned) = self.concerns.find_warned_accounts(reader, id)? else { return Ok(None) };
         let total = concerned.len();

@@ -164,7 +164,7 @@ struct AlertDetailArguments {
     /// threat, vulnerability, incident, large-scale, sensor or other.
     #[arg(long)]
     kind: Option<String>,
-    /// Affected NIS2 sectors, such as energy,health; or undersea.
+    /// Affected NIS2 sectors, such as energy,health; or undersea. In an update, `none` removes them.
     #[arg(long, visible_alias = "sectors", value_name = "SECTORS")]
     sector: Vec<String>,
     /// Affected countries, such as EE,FI.

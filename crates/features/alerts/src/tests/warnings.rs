@@ -154,3 +154,35 @@ async fn a_higher_severity_asks_for_a_new_acknowledgement() {
     let entry = net.at.shown(&alert).entry;
     assert!(entry.acknowledge_by.is_some() && entry.acknowledged.is_none(), "{entry:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_warning_ends_with_its_alert_also_where_only_the_warning_went() {
+    let net = Net::start().await;
+    net.give_role("LU", "csirts-network");
+    let alert = net.ee.alert(form("green", &["AT"])).await;
+    net.sync();
+    let warning = id(&net.at.send_early_warning(&operator(), alert, EarlyWarningForm::default()).await.unwrap());
+
+    net.ee.send_all_clear(&operator(), alert, "over".into()).await.unwrap();
+    net.sync();
+    assert!(net.at.shown(&warning).entry.cleared && !net.lu.shown(&warning).entry.cleared);
+
+    net.at.settle();
+    net.at.settle();
+    net.sync();
+    let ended = net.lu.shown(&warning).entry;
+    assert_eq!((ended.cleared, ended.version), (true, 2));
+    assert_eq!(net.at.steps(), [(AlertStep::Sent, true), (AlertStep::Cleared, true)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_can_remove_the_only_sector_and_country() {
+    let net = Net::start().await;
+    let named = AlertForm { sectors: vec!["energy".into()], countries: vec!["EE".into()], ..form("green", &[]) };
+    let alert = net.at.alert(named).await;
+    let none = UpdateForm { sectors: vec!["none".into()], countries: vec!["none".into()], ..UpdateForm::default() };
+    net.at.send_update(&operator(), alert, none).await.unwrap();
+
+    let updated = net.at.shown(&alert).entry.alert.unwrap();
+    assert!(updated.sectors.is_empty() && updated.countries.is_empty(), "{updated:?}");
+}

@@ -99,7 +99,7 @@ async fn a_warning_opens_with_what_the_account_may_read_and_shows_no_trace_of_th
 
     // Staff see that Rail is concerned too, although its page cannot say so.
     let warned = concerns.find_warned_accounts(&concerns.operator_reader(), &id).unwrap().unwrap();
-    let is_shown = |account: &Account| concerns.find_open_warning(account, &id).unwrap().is_some();
+    let is_shown = |account: &Account| concerns.find_warning(account, &id).unwrap().is_some();
     let states = Vec::from_iter(warned.iter().map(|one| (&*one.account.organisation.name, is_shown(&one.account))));
     assert_eq!(states, [("Rail", false), ("Water", true)]);
 }
@@ -125,4 +125,20 @@ async fn advisories_are_paged_by_their_own_date_and_old_exploited_entries_are_fo
     let cursor = page.split_once("cursor=").unwrap().1.split('"').next().unwrap();
     let older = hub.get(&water, &format!("/feeds/mine/page?section=advisories&cursor={cursor}")).await.text();
     assert!(older.contains("2024-03-01") && !older.contains("2024-03-02") && !page.contains("2024-03-01"), "{older}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_all_clear_stays_on_the_page_of_each_account_of_the_organisation() {
+    let (hub, concerns) = start().await;
+    let first = constituent(&hub, "Grid", &[], &["198.51.100.0/24"]);
+    change(&hub, &concerns, "Grid", |grid| grid.organisation.sector = Sector::from_name("energy"));
+    let second = constituent(&hub, "Grid", &[], &["198.51.100.0/24"]);
+    let id = warn(&concerns, "Wiper in substations", "green", &["energy"], &[]).await;
+    concerns.alerts.send_all_clear(&AlertAuthor::operator(), id, "It was a drill.".into()).await.unwrap();
+
+    for key in [first, second] {
+        let page = hub.get(&key, "/feeds/mine/page").await.text();
+        assert_in_order(&page, &["All clear", "Wiper in substations", "It was a drill."]);
+        assert!(!page.contains("Open warnings") && !page.contains("What to do"), "{page}");
+    }
 }

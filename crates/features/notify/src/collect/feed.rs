@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::channel::Channel;
 use crate::config::{ChannelConfig, NotificationTopic};
-use crate::outbox::{OutboxItem, StateRow, encode_state_row};
+use crate::outbox::{OutboxItem, PassedWarning, StateRow, encode_state_row};
 use crate::sources::ChannelSources;
 
 const PAGE: usize = 2_048;
@@ -184,6 +184,33 @@ fn channel_accepts_alert(config: &ChannelConfig, entry: &AlertEntry) -> bool {
         // A TLP:RED alert passes the filter, because its severity and sectors are not readable here.
         false => entry.alert.as_ref().is_none_or(|alert| config.matches_alert(alert)),
     }
+}
+
+const ALL_CLEARS_POSITION: &str = "position/all-clears";
+
+/// Queues each all-clear in one page of the feed for the accounts that were told. Returns whether there are more pages.
+pub(super) fn enqueue_all_clears(channel: &Channel) -> Result<bool, ServiceError> {
+    if !channel.config.is_subscribed_to(NotificationTopic::Concerns) {
+        return delete_topic_state(channel, ALL_CLEARS_POSITION);
+    }
+
+    let page = FeedPage::read(channel, ALL_CLEARS_POSITION)?;
+    let alerts = page.stored.iter().filter(|handle| handle.media_type() == Some(ALERT_MEDIA_TYPE));
+
+    let mut notices = BTreeMap::new();
+    for id in BTreeSet::from_iter(alerts.map(|handle| handle.object.uuid)) {
+        for entry in channel.sources.alerts.list_ended_with(&id)? {
+            for account in channel.outbox.list_told_accounts(&entry.id)? {
+                let notice = PassedWarning::new(&entry, account, channel.sources.hub.now().0);
+                if channel.outbox.load_state::<IgnoredAny>(&notice.row_name())?.is_none() {
+                    notices.insert(notice.row_name(), notice);
+                }
+            }
+        }
+    }
+
+    let (items, rows) = notices.into_values().map(PassedWarning::into_item_and_row).unzip();
+    page.enqueue_and_advance(items, rows)
 }
 
 const WATCH_POSITION: &str = "position/watch";

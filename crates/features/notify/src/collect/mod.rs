@@ -41,6 +41,7 @@ async fn run_collectors_until_channel_replaced(channel: Arc<Channel>, stop: &Can
     tasks.spawn_boxed(collect_alerts_and_requests_continuously(channel.clone()));
     tasks.spawn_boxed(poll_change_feed(channel.clone(), "watched", feed::enqueue_watch_notices));
     tasks.spawn_boxed(poll_change_feed(channel.clone(), "concerns", enqueue_digests_if_due));
+    tasks.spawn_boxed(collect_all_clears(channel.clone()));
     tasks.spawn_boxed(poll_overdue_alerts(channel.clone()));
     tasks.spawn_boxed(poll_cases(channel.clone()));
     for topic in [NotificationTopic::Reviews, NotificationTopic::Expiry, NotificationTopic::Peers] {
@@ -70,6 +71,11 @@ async fn wait_for_failure(tasks: &mut JoinSet<()>) {
 async fn collect_alerts_and_requests_continuously(channel: Arc<Channel>) {
     let job = create_job(&channel, "arrivals").watching(channel.sources.alerts.subscribe());
     run_collector(&channel, job, Next::NoticeOrAfter(FEED_PERIOD), feed::enqueue_arrival_notices).await;
+}
+
+async fn collect_all_clears(channel: Arc<Channel>) {
+    let job = create_job(&channel, "all-clears").watching(channel.sources.alerts.subscribe());
+    run_collector(&channel, job, Next::NoticeOrAfter(channel.sources.state_period), feed::enqueue_all_clears).await;
 }
 
 /// Runs a collector that polls the change feed.

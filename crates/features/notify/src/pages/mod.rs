@@ -335,5 +335,5 @@ async fn pass_on(State(notifier): Service, viewer: Viewer, Path(id): Path<String
 }
 
 fn not_open_error() -> PageError {
-    PageError::not_found().with_hint("Only an open alert that is not TLP:RED can be passed on.")
+    PageError::not_found().with_hint("Only an alert that is not TLP:RED can be passed on.")
 }

@@ -230,3 +230,38 @@ async fn a_warning_is_passed_on_once_and_counts_as_sent_only_when_a_server_has_i
     assert!(page.contains("The server accepted it") && !page.contains("cannot send."), "{page}");
     running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_all_clear_goes_to_those_who_were_told_and_the_list_stays() {
+    let hub = TestGateway::start().await;
+    let receiver = Receiver::start();
+    let [grid, rail] = ["grid", "rail"].map(|name| constituent(&hub, name, &[]));
+    let join_sector = |id: &str| {
+        let id = cresset_hub::access::AccountId::parse(id).unwrap();
+        let sector = cresset_policy::input::Sector::from_name("energy");
+        hub.context.accounts.update_account(&id, |account| account.organisation.sector = sector).unwrap();
+    };
+    let channel = |name: &str, id: &str| receiver.channel(name, &format!("subscribe = ['concerns']\naccount = '{id}'"));
+    let running = Running::start(&hub.context, &(channel("grid", &grid) + &channel("rail", &rail)));
+    let operator = Browser::for_feature(&hub, running.notifier.clone(), &[TestPermission::Publishes]);
+
+    join_sector(&grid);
+    let warning = running.send(AlertForm { sectors: vec!["energy".into()], ..alert("Wiper", "green") }).await;
+    let path = format!("/alerts/{}/pass-on", warning.hyphenated());
+    operator.post(&path, &[]).await;
+    receiver.accepted(1).await;
+
+    join_sector(&rail);
+    let author = cresset_alerts::AlertAuthor::operator();
+    running.notifier.alerts.send_all_clear(&author, warning, "It was a drill".into()).await.unwrap();
+    let bodies = receiver.accepted(2).await;
+    let all_clear = text(&bodies[1]);
+    assert!(all_clear.contains("All clear") && all_clear.contains("It was a drill"), "{all_clear}");
+    assert!(!all_clear.contains("What to do"), "{all_clear}");
+
+    running.until(|target| target.backlog == 0).await;
+    let page = operator.get(&path).await.text();
+    assert!(page.contains("The server accepted it") && page.contains("Not sent"), "{page}");
+    assert!(!page.contains("Pass on to 1"), "{page}");
+    running.stop().await;
+}

@@ -76,3 +76,31 @@ async fn a_report_that_is_not_listed_counts_too() {
     let counted = bench.report(ReportRequest::default()).await.affected.constituents.unwrap();
     assert_eq!((counted.concerned, counted.is_partial), (1, false));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_report_has_the_warnings_of_its_period_with_their_state() {
+    let bench = Bench::start().await;
+    let alerts = Arc::new(AlertService::new(&bench.hub.context));
+    let send = async |title: &str| {
+        let form = AlertForm {
+            title: title.into(),
+            severity: "critical".into(),
+            label: "green".into(),
+            ..AlertForm::default()
+        };
+        let sent = alerts.send(&AlertAuthor::operator(), form).await.unwrap();
+        cresset_protocol::ids::ObjectUuid::parse_hyphenated(&sent.id).unwrap()
+    };
+    send("Still open").await;
+    alerts.send_all_clear(&AlertAuthor::operator(), send("Over").await, String::new()).await.unwrap();
+
+    let report = bench.report(ReportRequest::default()).await;
+    let titles = [&report.warnings, &report.ended_warnings]
+        .map(|list| Vec::from_iter(list.entries.iter().map(|one| &*one.object.title)));
+    assert_eq!(titles, [["Still open"], ["Over"]]);
+    assert!(report.render_html().unwrap().contains("All clear"));
+
+    let yesterday = cresset_messages::Locale::default().to_local_day(bench.hub.context.hub.now().0 - 86_400);
+    let past = bench.report(ReportRequest { until: Some(yesterday), ..ReportRequest::default() }).await;
+    assert_eq!((past.warnings.total, past.ended_warnings.total), (0, 0));
+}
