@@ -1,22 +1,13 @@
 //! Decodes the escapes in one line by their form, without knowing which program wrote it.
 
-use std::borrow::Cow;
-
 use memchr::{memchr_iter, memchr3_iter};
 
-use crate::values::{is_word_character, take_word};
+use crate::values::{PlainLine, is_word_character, take_word};
 
 /// The longest entity of XML.
 const ENTITY_BYTES_MAX: usize = "&#x0010FFFF;".len();
 /// Begins a terminal's colour code.
 const ESCAPE: u8 = 0x1b;
-
-/// A line without escapes.
-pub(crate) struct PlainLine<'a> {
-    pub(crate) text: Cow<'a, str>,
-    /// `\tool.exe` begins with a tab in JSON, but is a name in a Windows path. These are such names, with their positions.
-    pub(crate) path_names: Vec<(usize, &'a str)>,
-}
 
 pub(crate) fn unescape(line: &str) -> PlainLine<'_> {
     let bytes = line.as_bytes();

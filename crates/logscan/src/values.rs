@@ -4,9 +4,8 @@
 //!
 //! Frequent tests use patterns such as `['/']`, because a plain `'/'` can cost a call to `memcmp`.
 
+use std::borrow::Cow;
 use std::net::{Ipv4Addr, Ipv6Addr};
-
-use crate::unescape::PlainLine;
 
 /// A longer URL is taken without its query, or else only by its host.
 const URL_BYTES_MAX: usize = 4_096;
@@ -25,6 +24,13 @@ const LOCAL_PART_BYTES_MAX: usize = 64;
 const FINGERPRINT_BYTES_MAX: usize = 32 * 3;
 /// Hexadecimal digits of MD5, SHA-1 and SHA-2.
 const DIGEST_LENGTHS: [usize; 6] = [32, 40, 56, 64, 96, 128];
+
+/// A line without escapes.
+pub(crate) struct PlainLine<'a> {
+    pub(crate) text: Cow<'a, str>,
+    /// `\tool.exe` begins with a tab in JSON, but is a name in a Windows path. These are such names, with their positions.
+    pub(crate) path_names: Vec<(usize, &'a str)>,
+}
 
 /// The search through one line. `found` gets each value, and about where it is.
 pub(crate) struct LineSearch<'a> {

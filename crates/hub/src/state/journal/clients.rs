@@ -18,10 +18,13 @@ use minicbor::Decoder;
 use minicbor::bytes::{ByteSlice, ByteVec};
 use parking_lot::Mutex;
 
-use super::{DIRECTORY, REVISIONS_PER_SECOND};
 use crate::state::disk_reserve::measure_free_bytes;
 use crate::state::folder::{DataDirError, make_io_error_mapper};
 use crate::tables::{self, CLIENT_PREFIXES, RowChange, Table};
+
+pub(super) const DIRECTORY: &str = "journal";
+/// Revisions derive from the clock, so that they are comparable between machines.
+pub(super) const REVISIONS_PER_SECOND: u64 = 1_000_000;
 
 /// A new segment begins beyond this size, each day, and at each start.
 const SEGMENT_BYTES: u64 = 16 << 20;

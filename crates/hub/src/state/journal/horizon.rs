@@ -23,8 +23,7 @@ use cresset_protocol::ids::{LeafIndex, UnixSeconds};
 use cresset_provenance::Store;
 use parking_lot::Mutex;
 
-use super::DIRECTORY;
-use super::clients::Segments;
+use super::clients::{DIRECTORY, Segments};
 use crate::state::folder::{DataDirError, StateDirectory, create_private_directory, make_io_error_mapper};
 use crate::tables::JOURNALED_PREFIXES;
 

@@ -23,7 +23,7 @@ use minicbor::bytes::ByteVec;
 use parking_lot::Mutex;
 use thiserror::Error;
 
-use self::clients::ClientRecord;
+use self::clients::{ClientRecord, REVISIONS_PER_SECOND};
 use self::horizon::{
     FILES, JournalDirectory, JournalMirror, SealedEntry, entry_id_for_file_path, is_journaled_item, newest_leaf_time,
 };
@@ -31,10 +31,6 @@ use super::folder::{DataDirError, StateDirectory, create_private_directory};
 use crate::tables::{JOURNALED_PREFIXES, RowChange, Table};
 
 pub use horizon::{back_up, is_journal_current_and_intact, list_backup_revisions, mark_outdated, merge_from_backup};
-
-const DIRECTORY: &str = "journal";
-/// Revisions derive from the clock, so that they are comparable between machines.
-const REVISIONS_PER_SECOND: u64 = 1_000_000;
 
 /// Why the journal cannot be read or written.
 #[derive(Debug, Error)]
