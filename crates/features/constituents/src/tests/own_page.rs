@@ -56,7 +56,8 @@ async fn warnings_come_first_then_infections_then_advisories_in_the_accounts_lan
     assert_in_order(&page, &german);
 
     concerns.alerts.send_all_clear(&AlertAuthor::operator(), for_sector, "Over.".to_owned()).await.unwrap();
-    assert!(!hub.get(&grid, "/feeds/mine/page").await.text().contains("Wiper"));
+    let page = hub.get(&grid, "/feeds/mine/page").await.text();
+    assert!(page.contains("Entwarnung") && page.contains("Wiper") && !page.contains("Offene Warnungen"), "{page}");
     let opened = hub.get(&grid, &format!("/feeds/mine/page?object={}", for_sector.hyphenated())).await.text();
     assert!(opened.contains("Entwarnung") && !opened.contains("Was zu tun ist"), "{opened}");
 }

@@ -121,6 +121,7 @@ async fn a_contact_address_with_an_accent_holds_up_no_other_digest() {
     assert!(error.contains("sécurité@town.example"), "{error}");
 
     publish(&hub, (2, 0), "green", &["www.rail.example"]).await;
+    hub.hub.pass(3_600);
     assert_eq!(eventually(|| server.read_received_messages().pop()).await["to"], json!(["soc@rail.example"]));
     running.stop().await;
 }
