@@ -116,7 +116,7 @@ def _check_recipients(table: DecisionTable, roster: RosterBody, own: bytes) -> N
 def check_approval(table: DecisionTable, item: dict[int, object]) -> None:
     approval = table.approval
     if approval:
-        plan = {key: value for key, value in item.items() if key not in (13, 1000)}
+        plan = {key: value for key, value in item.items() if key != 13 and key < cbor.EXTENSION_KEY_MIN}
         plan[5] = cbor.read(dict[int, object], item[5]) | {0: 0}
         digest = sha256(label("plan"), approval.roster_digest, approval.content, cbor.encode(plan))
         require(digest == approval.plan, "another plan was approved")
