@@ -198,6 +198,9 @@ impl EventHistory {
         for element in self.elements.values_mut().filter(|element| element.changed_in >= from.0) {
             let is_repeated = element.was_deleted && element.changed_in == from.0;
             element.timestamp = element.timestamp.max(if is_repeated { repeated } else { timestamp });
+
+            // The server's copy may have been emptied without a version that says so.
+            element.was_deleted |= from.0 == 0;
         }
     }
 
