@@ -28,7 +28,7 @@ use crate::topology::Topology;
 const PERFORMERS: usize = 12;
 /// The idle time in which an action must take effect at all connected hubs.
 const ACTION_TIME: Duration = Duration::from_secs(8);
-/// The idle time in which hubs must catch up after a disturbance.
+/// The idle time in which hubs must catch up after a disturbance. An embargo's timer takes 30 s to notice a clock step.
 const RECOVERY_TIME: Duration = Duration::from_secs(40);
 /// Exit codes of `cresset-audit`.
 const AUDIT_UNCONFIRMED: i32 = 11;
@@ -219,8 +219,13 @@ impl Run<'_> {
             // which an erasure destroys the whole object (`docs/reference/sensitive-content.md`).
             let mut outputs = Output::value_variants().to_vec();
             // A MISP server keeps what a quarantine hides, because that makes no new version (`docs/guides/misp.md`).
-            outputs.retain(|output| !matches!(output, Output::MispFeed | Output::MispServer));
+            outputs.retain(|output| !matches!(output, Output::MispFeed | Output::MispServer | Output::Siem));
             self.check_outputs_and_record_faults(&outputs)?;
+
+            // The hub's own outputs follow an order at once, but a SIEM has to be sent its withdrawals.
+            self.hubs.clock.wait_until_idle(ACTION_TIME)?;
+            self.model.advance_to(self.hubs.clock.shifted.now()?);
+            self.check_outputs_and_record_faults(&[Output::Siem])?;
         } else if !is_unsettled {
             self.check_outputs_and_record_faults(Output::QUICK)?;
         }
@@ -239,11 +244,7 @@ impl Run<'_> {
             self.hubs.wait_until_connected()?;
         }
 
-        self.await_idle_and_advance_model(if disturbance == Disturbance::DaysPass {
-            ACTION_TIME
-        } else {
-            RECOVERY_TIME
-        })?;
+        self.await_idle_and_advance_model(RECOVERY_TIME)?;
         self.check_outputs_and_record_faults(Output::QUICK)
     }
 
