@@ -51,8 +51,15 @@ pub(crate) struct PassedWarning {
 
 impl PassedWarning {
     pub(crate) fn new(entry: &AlertEntry, account: String, since: u64) -> Self {
-        let (alert, version, is_all_clear) = (entry.id.clone(), entry.version, entry.cleared);
-        Self { alert, version, account, since, accepted: None, is_withheld: false, is_all_clear }
+        Self {
+            alert: entry.id.clone(),
+            version: entry.version,
+            account,
+            since,
+            accepted: None,
+            is_withheld: false,
+            is_all_clear: entry.cleared,
+        }
     }
 
     pub(crate) fn row_name(&self) -> String {

@@ -208,8 +208,10 @@ fn combine_findings(known: Vec<Rc<Finding>>, deciding: &[Rc<Finding>]) -> Resolu
 
     // The candidate for a URL is the URL itself, so only a report says how it is known.
     let report = best.holders.iter().flat_map(|holder| &holder.reports).next();
-    let url = report.filter(|_| by == MatchKind::Url).and_then(|held| held.indicator.observables.first());
-    let value = url.map_or_else(|| best.candidate.text.clone(), Observable::to_string);
+    let value = match report.and_then(|held| held.indicator.observables.first()) {
+        Some(url) if by == MatchKind::Url => url.to_string(),
+        _ => best.candidate.text.clone(),
+    };
 
     Resolution {
         verdict: derive_verdict(best),

@@ -94,12 +94,14 @@ impl ClientRecord {
     /// Appends those of a commit's changes that concern clients, with a revision of at least `earliest`. Returns whether there
     /// were any.
     pub(super) fn append(&self, store: &Store, changes: &[RowChange], earliest: u64) -> io::Result<bool> {
-        let changes = changes.iter().filter(|(key, _)| CLIENT_PREFIXES.iter().any(|prefix| key.starts_with(prefix)));
-        // Digests of values must not outlast an erasure. A client whose row is gone gets the event whole.
-        let is_kept =
-            |key: &str| Table::MispAttributeTimes.row_prefix().is_none_or(|digests| !key.starts_with(digests));
-        let rows = changes.map(|(key, value)| (key, value.as_deref().filter(|_| is_kept(key)).map(<&ByteSlice>::from)));
-        let rows = Vec::from_iter(rows);
+        let mut rows = Vec::new();
+        for (key, value) in
+            changes.iter().filter(|(key, _)| CLIENT_PREFIXES.iter().any(|prefix| key.starts_with(prefix)))
+        {
+            // Digests of values must not outlast an erasure. A client whose row is gone gets the event whole.
+            let has_digests = Table::MispAttributeTimes.row_prefix().is_some_and(|prefix| key.starts_with(prefix));
+            rows.push((key, if has_digests { None } else { value.as_deref().map(<&ByteSlice>::from) }));
+        }
         if rows.is_empty() {
             return Ok(false);
         }
