@@ -139,7 +139,10 @@ impl AlertService {
         // Early warnings also go to mail and webhook channels, which the publisher's own checks do not cover.
         if alert.warns_of.is_some() {
             self.publisher.check_ready().map_err(not_sent_error)?;
-            if self.needs_second_approval(&alert, floor.as_ref())? {
+
+            // An all-clear without a note tells a channel nothing new. The hubs' copies can wait for approval.
+            let has_new_text = !alert.cleared || !alert.note.is_empty();
+            if has_new_text && self.needs_second_approval(&alert, floor.as_ref())? {
                 return Err(not_sent_error(NEEDS_SECOND_PERSON).into());
             }
         }

@@ -186,3 +186,29 @@ async fn an_update_can_remove_the_only_sector_and_country() {
     let updated = net.at.shown(&alert).entry.alert.unwrap();
     assert!(updated.sectors.is_empty() && updated.countries.is_empty(), "{updated:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_all_clear_of_a_warning_waits_in_the_inbox_if_it_needs_a_second_person() {
+    let net = Net::start().await;
+    net.give_role("LU", "csirts-network");
+    let alert = net.ee.alert(form("green", &["AT"])).await;
+    net.sync();
+    let warning = id(&net.at.send_early_warning(&operator(), alert, EarlyWarningForm::default()).await.unwrap());
+    net.adopt(&FOUR_EYES.replace(r#""AMBER", "#, r#""GREEN", "AMBER", "#));
+
+    net.ee.send_all_clear(&operator(), alert, "over".into()).await.unwrap();
+    net.sync();
+    for _ in 0..2 {
+        block_in_place(|| net.at.clear_ended_warnings()).unwrap();
+    }
+    net.sync();
+    assert!(!net.lu.shown(&warning).entry.cleared);
+
+    let (number, _) = net.at.publisher.review().find_unsent(&warning).unwrap().unwrap();
+    for approver in [1_001, 1_002] {
+        block_in_place(|| net.at.publisher.approve_waiting(approver, &[number])).unwrap();
+    }
+    net.sync();
+    let ended = net.lu.shown(&warning).entry;
+    assert_eq!((ended.cleared, ended.version), (true, 2));
+}

@@ -180,7 +180,8 @@ fn collect_alerts<'a>(
 
 fn channel_accepts_alert(config: &ChannelConfig, entry: &AlertEntry) -> bool {
     match config.sends_early_warnings() {
-        true => entry.own && entry.early_warning,
+        // An all-clear repeats the warning, and needs no approval. So it goes only where the warning went.
+        true => entry.own && entry.early_warning && (entry.version == 1 || !entry.cleared),
         // A TLP:RED alert passes the filter, because its severity and sectors are not readable here.
         false => entry.alert.as_ref().is_none_or(|alert| config.matches_alert(alert)),
     }
