@@ -91,7 +91,7 @@ impl ObjectState {
         }
 
         match disturbance {
-            Disturbance::Approval | Disturbance::ApprovalAfterRestore | Disturbance::Hold => self.approve(),
+            Disturbance::Approval | Disturbance::ApprovalAfterRestore | Disturbance::Hold => self.approve(now),
             Disturbance::Denial => self.reject(),
             Disturbance::Recall if self.current.embargo_until.is_none_or(|end| end <= now) => self.recall(),
             Disturbance::StandingRule if self.follows_standing_rule(&self.current) => self.share(),
@@ -99,9 +99,10 @@ impl ObjectState {
         }
     }
 
-    fn approve(&mut self) {
+    fn approve(&mut self, now: i64) {
         if self.waiting.take_if(|waiting| !waiting.is_rejected).is_some() {
             self.is_kept = self.stays_kept(&self.current);
+            self.sent_at = now;
         }
     }
 
