@@ -125,10 +125,10 @@ impl AlertService {
 
     /// Publishes a receipt or an acknowledgement. Those say when something happened, so they never wait for a person.
     pub(crate) fn publish_reply(&self, author: &AlertAuthor, release: AlertRelease) -> Result<(), ServiceError> {
-        let AlertRelease { mut planned, parameters, .. } = release;
+        let mut planned = release.planned;
         let id = planned.plan.object;
         planned.store_unreleased = true;
-        self.publisher.release_now(planned, &parameters)?;
+        self.publisher.release_now(planned)?;
         self.record_sending(author, &id);
         Ok(())
     }

@@ -205,7 +205,7 @@ impl MatchingService {
     }
 
     pub(crate) fn publish_planned_object(&self, outgoing: OutgoingMatchObject) -> Result<(), ServiceError> {
-        self.publisher.release_now(outgoing.planned, &outgoing.parameters).map(drop)
+        self.publisher.release_now(outgoing.planned).map(drop)
     }
 
     /// Fails if the hub cannot publish, for example during an emergency stop.

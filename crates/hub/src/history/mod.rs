@@ -31,7 +31,6 @@ use crate::jobs::{Job, Next};
 use crate::lifecycle::{LifecycleService, rebuild};
 use crate::membership::MembershipSnapshot;
 use crate::membership::snapshot::HistoryRequest;
-use crate::order::PublishParameters;
 use crate::parallel;
 use crate::publish::plan::backfill::{HistoryCandidate, plan_history};
 use crate::publish::supersede::notices::collect_classes_given_to_hub;
@@ -217,7 +216,7 @@ impl HistoryService {
         let plans = plan_history(&self.publisher, snapshot, due.collect())?;
 
         let mut released = BTreeSet::new();
-        for outcome in publish::execute_plans(&self.publisher, plans, &PublishParameters::default()) {
+        for outcome in publish::execute_plans(&self.publisher, plans) {
             match outcome {
                 // The entry has a position in the log, so all of its recipients count as served.
                 ExecutionOutcome::Published(published) if has_log_position(&published.answer) => {

@@ -239,6 +239,6 @@ async fn a_queued_red_version_is_noticed() {
     let mut parameters = crate::order::PublishParameters { urgent: true, ..Default::default() };
     parameters.addressing.to.insert(origin.publisher.membership().snapshot().roster.find("EE").unwrap().id);
     let plans = crate::publish::parse_and_plan(&origin.publisher, &event(1, 20, "tlp:red", "tlp:red"), &parameters);
-    block_in_place(|| crate::publish::execute_plans(&origin.publisher, plans.unwrap(), &parameters));
+    block_in_place(|| crate::publish::execute_plans(&origin.publisher, plans.unwrap()));
     assert!(crate::lifecycle::rebuild::may_have_queued_version(&origin.history.lifecycle).unwrap());
 }

@@ -100,7 +100,7 @@ impl ImportService {
         for planned in &mut plans {
             planned.store_unreleased = true;
         }
-        check_roster_chain_published(publish::execute_plans(publisher, plans, &parameters).pop())?;
+        check_roster_chain_published(publish::execute_plans(publisher, plans).pop())?;
 
         announced.insert(partner, inputs);
         Ok(())
@@ -255,7 +255,7 @@ impl ImportService {
         // Record where the objects came from, and only then publish them.
         self.record_owners_and_drop_replaced(&plans, &mut planned_imports)?;
 
-        for (import, execution) in planned_imports.iter().zip(publish::execute_plans(publisher, plans, &parameters)) {
+        for (import, execution) in planned_imports.iter().zip(publish::execute_plans(publisher, plans)) {
             let outcome = match execution {
                 ExecutionOutcome::Published(published) => self.finish_import(import, &published)?,
                 ExecutionOutcome::Unreleased(_) => ImportOutcome::Unchanged,

@@ -282,7 +282,7 @@ fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Res
     }
 
     // Log the new decision, and send the object.
-    execute_plans(lifecycle, plans, &parameters)
+    execute_plans(lifecycle, plans)
 }
 
 /// Plans and executes the publish of an imported object again.
@@ -295,15 +295,11 @@ fn republish_import(
     let results =
         imported::plan_imports(&lifecycle.publisher, vec![foreign], parameters).map_err(classify_publish_error)?;
     let plans = results.into_iter().collect::<Result<_, _>>().map_err(classify_publish_error)?;
-    execute_plans(lifecycle, plans, parameters)
+    execute_plans(lifecycle, plans)
 }
 
-fn execute_plans(
-    lifecycle: &LifecycleService,
-    plans: Vec<PlannedPublish>,
-    parameters: &PublishParameters,
-) -> Result<(), RepublishError> {
-    match publish::execute_plans(&lifecycle.publisher, plans, parameters).into_iter().next() {
+fn execute_plans(lifecycle: &LifecycleService, plans: Vec<PlannedPublish>) -> Result<(), RepublishError> {
+    match publish::execute_plans(&lifecycle.publisher, plans).into_iter().next() {
         Some(ExecutionOutcome::Published(published)) if is_append_accepted(&published.answer) => Ok(()),
         Some(ExecutionOutcome::Published(_)) => {
             Err(RepublishError::Temporary("the log does not accept entries at the moment".to_owned()))

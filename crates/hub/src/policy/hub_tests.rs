@@ -42,7 +42,7 @@ fn queue(hub: &Publisher, number: u8) -> Vec<String> {
     let mut countries = Vec::from_iter(receiving.map(|hub| hub.country.to_string()));
     countries.sort();
 
-    cresset_tasks::block_in_place(|| execute_plans(hub, plans, &parameters));
+    cresset_tasks::block_in_place(|| execute_plans(hub, plans));
     countries
 }
 

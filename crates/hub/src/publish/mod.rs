@@ -33,7 +33,7 @@ use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_network::NetworkHandle;
 use cresset_policy::detectors::{AssetIndex, Detectors};
 use cresset_policy::history::HistoryRecord;
-use cresset_policy::{Interventions, MarkingClass, Overrides, ReleasePlan};
+use cresset_policy::{Interventions, Lane, MarkingClass, Overrides, ReleasePlan};
 use cresset_protocol::ids::{HubId, LeafIndex, ObjectUuid, ObjectVersion, RosterDigest};
 use cresset_protocol::object::attribute_tree::AttributeSeed;
 use cresset_protocol::object::cti::CtiObject;
@@ -366,6 +366,11 @@ pub struct PlannedPublish {
 }
 
 impl PlannedPublish {
+    /// An auditor compares the flag of its leaves with its decision table, so nothing else may set that flag.
+    fn is_urgent(&self) -> bool {
+        self.plan.audit.situation.lane == Lane::Urgent
+    }
+
     fn collect_interventions(&self) -> Option<Interventions> {
         let answered_signs = self.parsed.warnings.iter().find_map(|warning| match warning {
             Warning::AnsweredSigns(signs) => Some(*signs as u64),

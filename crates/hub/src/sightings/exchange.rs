@@ -193,7 +193,7 @@ fn publish_and_mark_forwarded(
     planned.retain(|planned| is_owed || !planned.plan.releases_nothing());
     planned.iter_mut().for_each(|planned| planned.store_unreleased = true);
 
-    for outcome in publish::execute_plans(&service.publisher, planned, &parameters) {
+    for outcome in publish::execute_plans(&service.publisher, planned) {
         // Fail after a temporary failure, so that the sightings stay due. After a final refusal they are not tried again.
         match outcome {
             ExecutionOutcome::Published(published) if !is_append_accepted(&published.answer) => {

@@ -142,7 +142,7 @@ impl SiteDeclarationService {
         let views = plans.iter().flat_map(|planned| &planned.plan.views);
         let recipients = views.flat_map(|view| &view.hubs).copied().collect();
 
-        match publish::execute_plans(&self.publisher, plans, &parameters).pop() {
+        match publish::execute_plans(&self.publisher, plans).pop() {
             Some(ExecutionOutcome::Published(published)) if !is_append_accepted(&published.answer) => {
                 return Err(ServiceError::busy());
             }

@@ -92,7 +92,7 @@ async fn a_file_that_was_stored_without_normalisation_can_be_published_again() {
     let order = PublishParameters::default();
     cresset_tasks::block_in_place(|| {
         let plans = publish::parse_and_plan(&hub.status.publisher, &file, &order).unwrap();
-        publish::execute_plans(&hub.status.publisher, plans, &order)
+        publish::execute_plans(&hub.status.publisher, plans)
     });
     assert_eq!(state(&publish(hub, file, "").await), "repeated");
 }

@@ -145,7 +145,7 @@ impl AlertService {
         if planned.plan.releases_nothing() || !is_whole {
             return Err(ServiceError::usage_error("policy withholds it").into());
         }
-        publisher.release_now(planned, &parameters)?;
+        publisher.release_now(planned)?;
         Ok(())
     }
 }

@@ -55,16 +55,12 @@ impl Publisher {
     /// Releases a plan that cannot wait, and waits for the log, unless it has something that is on the suppression list. It blocks.
     ///
     /// Returns the state of the release's leaf, if it has one. Nothing leaves the hub while that is pending.
-    pub fn release_now(
-        &self,
-        mut planned: PlannedPublish,
-        parameters: &PublishParameters,
-    ) -> Result<Option<LeafState>, ServiceError> {
+    pub fn release_now(&self, mut planned: PlannedPublish) -> Result<Option<LeafState>, ServiceError> {
         self.check_may_publish()?;
         suppressed::screen_and_schedule_withdrawals(self, std::slice::from_mut(&mut planned), None)?;
 
         let mut state = None;
-        for outcome in execute_plans(self, vec![planned], parameters) {
+        for outcome in execute_plans(self, vec![planned]) {
             match describe_outcome(self, outcome) {
                 (object, None) => state = object.release.map(|leaf| leaf.state),
                 (_, Some(error)) => return Err(error),

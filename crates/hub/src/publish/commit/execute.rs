@@ -22,7 +22,6 @@ use super::pipeline::{AppendPipeline, WriterState};
 use crate::log::records::LeafMaker;
 use crate::log::{is_durable, outbox};
 use crate::membership::MembershipSnapshot;
-use crate::order::PublishParameters;
 use crate::parallel;
 use crate::publish::intake::normalise::adopt_stored_digest;
 use crate::publish::plan::suppressed;
@@ -35,15 +34,12 @@ const BATCH_OBJECTS: usize = 256;
 const BATCH_BYTES: u64 = 4 << 20;
 
 /// Executes plans in order and waits for the writer. A refused object does not block the others.
-pub fn execute_plans(
-    service: &Publisher,
-    plans: Vec<PlannedPublish>,
-    parameters: &PublishParameters,
-) -> Vec<ExecutionOutcome> {
+pub fn execute_plans(service: &Publisher, plans: Vec<PlannedPublish>) -> Vec<ExecutionOutcome> {
     // Lock the objects until the log responds, so that one version cannot be published with different contents.
     let _locks = service.under_way.lock(plans.iter().map(|planned| planned.plan.object).collect());
 
-    let lane = choose_lane(parameters.urgent, plans.len(), service.log.writer.status().outstanding);
+    let lane =
+        choose_lane(plans.iter().all(PlannedPublish::is_urgent), plans.len(), service.log.writer.status().outstanding);
     let mut pipeline = AppendPipeline::new(service, lane);
     let batches =
         parallel::split_into_batches(plans.into_iter().enumerate(), BATCH_OBJECTS, BATCH_BYTES, |(_, planned)| {
@@ -67,12 +63,12 @@ pub fn execute_plans(
         // Check and encrypt in parallel. Key grants take a lock, so they are left to the sequential step below.
         let writer = pipeline.writer;
         let prepared_batch = parallel::PUBLISH.map(batch, |(position, mut planned)| {
-            let prepared = prepare_append(service, writer, &mut planned, parameters, KeyGrants::Forbidden);
+            let prepared = prepare_append(service, writer, &mut planned, KeyGrants::Forbidden);
             (position, planned, prepared)
         });
 
         for (position, planned, prepared) in prepared_batch {
-            submit_prepared_log_entries(&mut pipeline, position, planned, prepared, None, parameters);
+            submit_prepared_log_entries(&mut pipeline, position, planned, prepared, None);
         }
     }
 
@@ -89,14 +85,7 @@ pub(in crate::publish) fn log_supersession_notices(
     for (position, notice) in notices.into_iter().enumerate() {
         let mut grant_lock = None;
         let prepared = prepare_supersession_notice(service, &notice, &mut grant_lock);
-        submit_prepared_log_entries(
-            &mut pipeline,
-            position,
-            notice.planned,
-            prepared,
-            grant_lock,
-            &PublishParameters::default(),
-        );
+        submit_prepared_log_entries(&mut pipeline, position, notice.planned, prepared, grant_lock);
     }
 
     pipeline.submit_and_wait_for_all();
@@ -118,14 +107,13 @@ fn submit_prepared_log_entries<'a>(
     mut planned: PlannedPublish,
     prepared: Result<PrepareOutcome, PublishError>,
     mut grant_lock: Option<GrantLock<'a>>,
-    parameters: &PublishParameters,
 ) {
     let outcome = match prepared {
         Ok(PrepareOutcome::NeedsGrant) => {
             // Some recipients have no key yet. Prepare again with grants allowed, so this recurses only once.
             let grants = KeyGrants::Allowed(&mut grant_lock);
-            let prepared = prepare_append(pipeline.service, pipeline.writer, &mut planned, parameters, grants);
-            return submit_prepared_log_entries(pipeline, position, planned, prepared, grant_lock, parameters);
+            let prepared = prepare_append(pipeline.service, pipeline.writer, &mut planned, grants);
+            return submit_prepared_log_entries(pipeline, position, planned, prepared, grant_lock);
         }
 
         // With a new key, wait for the write: the key may be reused only once its grant is on disk.
@@ -221,7 +209,6 @@ fn prepare_append<'a>(
     service: &'a Publisher,
     writer: WriterState,
     planned: &mut PlannedPublish,
-    parameters: &PublishParameters,
     grants: KeyGrants<'_, 'a>,
 ) -> Result<PrepareOutcome, PublishError> {
     // Refuse if releases are halted, the membership has changed since planning, the log is stuck, or the object has
@@ -234,7 +221,7 @@ fn prepare_append<'a>(
     suppressed::check_content_and_inputs(planned)?;
 
     // A repeated publish may leave nothing to log.
-    let changes = plan_log_changes_and_redeliver(service, planned, parameters)?;
+    let changes = plan_log_changes_and_redeliver(service, planned)?;
     if !changes.logs_version && changes.notices.is_empty() {
         // Complete a plan that adds nothing to the log.
         return match changes.previous {
@@ -255,7 +242,7 @@ fn prepare_append<'a>(
     }
 
     // Each group of recipients needs a shared key. Issuing a missing one takes a lock.
-    let maker = service.log.leaf_maker(parameters.urgent);
+    let maker = service.log.leaf_maker(planned.is_urgent());
     if !lock_grants_or_check_keys(service, &snapshot, &maker, planned, &changes, grants) {
         return Ok(PrepareOutcome::NeedsGrant);
     }
@@ -277,13 +264,12 @@ fn prepare_append<'a>(
 pub(in crate::publish) fn rehearse_append(
     service: &Publisher,
     planned: &mut PlannedPublish,
-    parameters: &PublishParameters,
 ) -> Result<bool, PublishError> {
     let mut records = service.store.catalog.object_records(&planned.plan.object)?;
     let has_versions = !records.is_empty();
     let previous = find_repeat(service, planned, &mut records)?;
 
-    let stores_version = notices::record_outdated_holders(service, planned, parameters)?;
+    let stores_version = notices::record_outdated_holders(service, planned)?;
     restriction::set_superseded_views(service, planned)?;
 
     let is_new = if planned.plan.releases_nothing() { stores_version } else { previous.is_none() };
@@ -349,7 +335,6 @@ fn lock_grants_or_check_keys<'a>(
 fn plan_log_changes_and_redeliver(
     service: &Publisher,
     planned: &mut PlannedPublish,
-    parameters: &PublishParameters,
 ) -> Result<LogChanges, PublishError> {
     // Read the records once: most objects of a feed are new, and each lookup costs a seek.
     let mut records = service.store.catalog.object_records(&planned.plan.object)?;
@@ -358,7 +343,7 @@ fn plan_log_changes_and_redeliver(
     let releases_nothing = planned.plan.releases_nothing();
 
     // Work out who holds earlier versions, and who must be told of this one.
-    let supersession = notices::plan_supersession(service, planned, parameters)?;
+    let supersession = notices::plan_supersession(service, planned)?;
     planned.has_unknown_holders = supersession.has_unknown_holders;
     planned.earlier_holders = supersession.holders;
 

@@ -124,7 +124,7 @@ pub(in crate::publish) fn commit(
     }
 
     plans.append(&mut kept_copies);
-    let mut outcomes = execute_plans(service, plans, parameters);
+    let mut outcomes = execute_plans(service, plans);
     for outcome in outcomes.split_off(positions.len()) {
         if let ExecutionOutcome::Refused(planned, error) = outcome {
             tracing::warn!(object = %planned.plan.object.hyphenated(), %error, "cannot store an object that waits");

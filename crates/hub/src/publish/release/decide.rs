@@ -119,7 +119,7 @@ impl Decision {
             return Ok(());
         }
 
-        self.is_repeat = rehearse_append(service, planned, submission.parameters)?;
+        self.is_repeat = rehearse_append(service, planned)?;
         if self.is_repeat {
             planned.causes.clear();
         }

@@ -274,7 +274,7 @@ impl NextVersion {
             _ => None,
         };
         let planned = recalled.as_mut().unwrap_or(&mut self.planned);
-        match notices::record_outdated_holders(service, planned, &self.parameters) {
+        match notices::record_outdated_holders(service, planned) {
             Err(error) if error.is_transient() => return Err(error.into()),
             // A refusal is reported when the plan is executed.
             _ => restriction::set_superseded_views(service, planned)?,

@@ -283,8 +283,7 @@ fn decide_again(
             }
         }
 
-        let urgent = decided.iter().all(|(_, waiting)| waiting.order.urgent);
-        let committed = commit(service, decisions, &PublishParameters { urgent, ..Default::default() })?;
+        let committed = commit(service, decisions, &PublishParameters::default())?;
         for ((mut object, refusal), entry) in committed.into_iter().zip(decided) {
             if object.outcome == Outcome::Waiting && approver.is_some() {
                 object.warnings.extend(explain_missing_approval(&entry.1, approver));

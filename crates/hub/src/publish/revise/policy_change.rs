@@ -140,7 +140,7 @@ impl Publisher {
 
         let mut plan = SupersessionPlan::default();
         for holders in group_by_newest_version(self, &records, hubs.clone())? {
-            plan.add_notice_for_holders(self, format, later, &holders, &PublishParameters::default())?;
+            plan.add_notice_for_holders(self, format, later, &holders, false)?;
         }
         let refused = collect_refused_objects(log_supersession_notices(self, plan.notices))?;
         if refused.is_empty() && plan.holders.iter().all(|holders| holders.notified) {

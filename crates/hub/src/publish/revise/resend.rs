@@ -57,7 +57,7 @@ pub(crate) fn resend_newest_versions(service: &Publisher, objects: &BTreeSet<Obj
 
 fn release_batch(service: &Publisher, mut plans: Vec<PlannedPublish>) -> Result<(), PublishError> {
     suppressed::flag_suppressed_plans(service, &mut plans, None)?;
-    collect_refused_objects(execute_plans(service, plans, &PublishParameters::default())).map(drop)
+    collect_refused_objects(execute_plans(service, plans)).map(drop)
 }
 
 /// Plans the newest version of an object again, for the hubs that missed it because they were blocked or suspended.
@@ -194,9 +194,7 @@ fn plan_supersession_notices(service: &Publisher, behind: &HubsBehind) -> Result
 
         // A notice that can never be sent must not hold up the others.
         let successor = (newest.uuid, newest.version);
-        if let Err(error) =
-            plan.add_notice_for_holders(service, format, successor, holders, &PublishParameters::default())
-        {
+        if let Err(error) = plan.add_notice_for_holders(service, format, successor, holders, false) {
             log_permanent_or_return_transient(&newest.uuid, error)?;
             plan.add_unnotified_holders(holders);
         }

@@ -46,12 +46,8 @@ pub(in crate::publish) struct SupersessionNotice {
 
 /// Records in a plan which hubs would be left with an earlier version, without executing it. Returns whether
 /// the version would be stored although it goes to nobody.
-pub(crate) fn record_outdated_holders(
-    service: &Publisher,
-    planned: &mut PlannedPublish,
-    parameters: &PublishParameters,
-) -> Result<bool, PublishError> {
-    let supersession = plan_supersession(service, planned, parameters)?;
+pub(crate) fn record_outdated_holders(service: &Publisher, planned: &mut PlannedPublish) -> Result<bool, PublishError> {
+    let supersession = plan_supersession(service, planned)?;
     planned.is_kept_here =
         planned.plan.releases_nothing() && (supersession.stores_version || !supersession.notices.is_empty());
     planned.has_unknown_holders = supersession.has_unknown_holders;
@@ -65,7 +61,6 @@ pub(crate) fn record_outdated_holders(
 pub(in crate::publish) fn plan_supersession(
     service: &Publisher,
     planned: &PlannedPublish,
-    parameters: &PublishParameters,
 ) -> Result<SupersessionPlan, PublishError> {
     // Sending an old version to hubs that joined later displaces nothing.
     if planned.history.is_some() {
@@ -89,7 +84,7 @@ pub(in crate::publish) fn plan_supersession(
 
     // Tell the hubs that are left with an earlier version.
     if newest.object.version <= planned.plan.version {
-        add_supersession_notices(service, planned, &records, parameters, &mut supersession)?;
+        add_supersession_notices(service, planned, &records, &mut supersession)?;
     }
     Ok(supersession)
 }
@@ -128,7 +123,6 @@ fn add_supersession_notices(
     service: &Publisher,
     planned: &PlannedPublish,
     records: &[ObjectRecord],
-    parameters: &PublishParameters,
     supersession: &mut SupersessionPlan,
 ) -> Result<(), PublishError> {
     let uuid = planned.plan.object;
@@ -169,7 +163,7 @@ fn add_supersession_notices(
         holders.hubs.retain(|hub| !recipients.contains(hub));
         if !holders.hubs.is_empty() {
             let format = service.find_format(Some(&planned.parsed.object.media_type));
-            supersession.add_notice_for_holders(service, format, (uuid, version), &holders, parameters)?;
+            supersession.add_notice_for_holders(service, format, (uuid, version), &holders, planned.is_urgent())?;
         }
     }
     Ok(())
@@ -190,11 +184,11 @@ impl SupersessionPlan {
         format: &dyn Format,
         (uuid, later): (ObjectUuid, ObjectVersion),
         holders: &VersionHolders,
-        parameters: &PublishParameters,
+        urgent: bool,
     ) -> Result<(), PublishError> {
         let held = holders.version;
         let version = choose_notice_version(held, later);
-        let planned = plan_supersession_notice(service, format, (uuid, version), holders, parameters.urgent)?;
+        let planned = plan_supersession_notice(service, format, (uuid, version), holders, urgent)?;
         let plan = &planned.plan;
 
         // Whether a notice has views, and each of them was sent before.

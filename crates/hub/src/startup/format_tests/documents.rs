@@ -130,7 +130,7 @@ impl Document {
             let planned =
                 publisher.plan_with_minimum_marking(&imported.document, None, &order).map_err(|error| error.message)?;
             let uuid = planned.plan.object;
-            cresset_tasks::block_in_place(|| publisher.release_now(planned, &order)).map_err(|error| error.message)?;
+            cresset_tasks::block_in_place(|| publisher.release_now(planned)).map_err(|error| error.message)?;
             return Ok(vec![uuid]);
         }
 

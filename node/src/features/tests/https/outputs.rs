@@ -46,7 +46,7 @@ async fn publish(origin: &HubServices, format: &str, text: String) -> Result<Str
         let order = PublishParameters { media_type, urgent: true, ..PublishParameters::default() };
         let planned = publisher.plan_with_minimum_marking(&imported.document, None, &order)?;
         let uuid = planned.plan.object.hyphenated();
-        return block_in_place(|| publisher.release_now(planned, &order)).map(|_| uuid);
+        return block_in_place(|| publisher.release_now(planned)).map(|_| uuid);
     }
     let label = Some("green".to_owned());
     let query = PublishQuery { media_type, label, lane: Lane::Urgent, ..PublishQuery::default() };

@@ -240,7 +240,7 @@ async fn a_file_that_an_earlier_release_marked_differently_can_be_sent_again() {
         let stored = planned.plan.version.0;
         // Block the background task, which would not re-mark a document stored before the upgrade.
         let locked = publisher.related.marking_locks.lock([planned.plan.object].into());
-        block_in_place(|| publisher.release_now(planned, &order)).unwrap();
+        block_in_place(|| publisher.release_now(planned)).unwrap();
         hubs.replicate();
         assert!(hubs.has_text("Zq1", false));
 
