@@ -325,6 +325,7 @@ impl DataSubjectService {
         let (_, view) =
             publisher.open_local_version(uuid)?.ok_or_else(|| ServiceError::usage_error("it is withdrawn"))?;
         let view = view.ok_or_else(|| ServiceError::usage_error("only a part of it was recovered after a restore"))?;
+        let stored = view.share().version;
         let schema = publisher.catalog().formats.schema(&view.share().media_type);
         let eraser = ValueEraser::new(schema, view.units(), needle, method);
         // The view may be large, and the revision loads the object again.
@@ -334,6 +335,14 @@ impl DataSubjectService {
         let revised = revision::prepare_revision(publisher, uuid, |_, unit| eraser.plan_unit_edit(unit))?;
         if needle.is_in_document(&revised.document) {
             return Err(ServiceError::usage_error("the value is in a part of the object that this hub cannot edit"));
+        }
+
+        // The revision is made from the stored version, so it must not replace an edit that has not left yet.
+        let waiting = publisher.review().find_unsent(uuid)?;
+        if waiting.is_some_and(|(_, edit)| edit.version > stored && Some(edit.version) <= revised.version) {
+            return Err(ServiceError::usage_error(
+                "its next version waits; approve or reject that first, or MISP servers delete the event for good",
+            ));
         }
         Ok(revised)
     }

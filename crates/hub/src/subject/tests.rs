@@ -454,6 +454,25 @@ async fn a_waiting_batch_loses_only_the_person() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_rest_of_the_stored_version_does_not_replace_an_edit_that_waits() {
+    let hub = TestHub::start(|_| ()).await;
+    let owner = &hub.services;
+    let uuid = publish(owner, "stix", &bundle(1, &[indicator(1, NAME), indicator(2, "Dropped")])).await;
+    hub.pass(10);
+    let edit = bundle(1, &[indicator(1, NAME), indicator(3, "Added")]);
+    publish_with(owner, &edit, PublishQuery { hold_s: Some(600), ..query("stix") }).await.unwrap();
+    hub.pass(10);
+
+    let done = erase(owner, NAME);
+    assert!(done.objects[0].withdrawn && done.objects[0].republished.is_none());
+    assert!(done.objects[0].obstacle.as_ref().unwrap().contains("its next version waits"));
+    hub.pass(600);
+    cresset_tasks::block_in_place(|| crate::publish::release::waiting::release_due(&owner.publisher)).unwrap();
+    until(|| served(owner, &uuid).contains("Added")).await;
+    assert!(!served(owner, &uuid).contains("Dropped") && !served(owner, &uuid).contains(NAME));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stricter_label_is_obeyed_although_its_version_is_refused() {
     let hub = TestHub::start(|_| ()).await;
     let owner = &hub.services;

@@ -31,6 +31,8 @@ use crate::publish::{PublishError, Publisher};
 
 pub(crate) struct RevisedDocument {
     pub(crate) document: Vec<u8>,
+    /// `None` if the revision is an object with another UUID.
+    pub(crate) version: Option<ObjectVersion>,
     parameters: PublishParameters,
     pub(super) needs_second_person: bool,
 }
@@ -178,6 +180,7 @@ fn normalise_and_validate_revision(
     let mut parameters = PublishParameters { amendments, predecessor: Some(*uuid), ..parameters };
 
     let mut needs_second_person = false;
+    let mut next_version = None;
     for planned in crate::publish::parse_and_plan(service, &document, &parameters)? {
         needs_second_person |= planned.plan.audit.needs_second_person();
         let next = &planned.parsed.object;
@@ -185,6 +188,9 @@ fn normalise_and_validate_revision(
             return Err(ServiceError::usage_error("this hub cannot number a new version of this format"));
         }
         floors.check_not_weakened(next)?;
+        if next.uuid == *uuid {
+            next_version = Some(next.version);
+        }
 
         // A revision with a new UUID would lose the list of objects that it is derived from, so copy that list.
         if next.uuid != *uuid
@@ -195,7 +201,7 @@ fn normalise_and_validate_revision(
             parameters.derived_from = Some(Box::new(inputs.collect()));
         }
     }
-    Ok(RevisedDocument { document, parameters, needs_second_person })
+    Ok(RevisedDocument { document, version: next_version, parameters, needs_second_person })
 }
 
 /// [`prepare_revision`] for an object that is not published yet: its document, in the same version.
