@@ -192,7 +192,7 @@ impl Performer<'_> {
     /// The successor of a version that a person has withdrawn may wait for another person.
     fn approve_if_successor_waits(&self, published: &Value) -> Result<()> {
         let object = &published["objects"][0];
-        if object["causes"] != json!(["withdrawn"]) {
+        if ![json!(["withdrawn"]), json!(["withdrawn", "signing"])].contains(&object["causes"]) {
             return Ok(());
         }
         User::Colleague.order(self.hubs, &["inbox", "approve", &format!("review-{}", object["waiting"])])

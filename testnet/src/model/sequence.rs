@@ -267,8 +267,10 @@ impl Run<'_> {
         // A slot that ended between two exports would make the first bundle incomplete.
         disturb::advance_clock_to_slot_end(&self.hubs)?;
 
-        // A lost disk takes the records of its last minutes with it (`docs/guides/auditor.md`).
-        let loses_records = has_begun(Disturbance::RestoreOriginEarly);
+        // A lost disk takes the records of its last minutes, and of an emergency stop, with it (`docs/limits.md`).
+        let loses_disk = has_begun(Disturbance::RestoreOrigin) || has_begun(Disturbance::DeadTokenOrigin);
+        let loses_records =
+            has_begun(Disturbance::RestoreOriginEarly) || loses_disk && has_begun(Disturbance::EmergencyStop);
         compare::export_and_audit_bundles(
             &self.hubs,
             if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED },

@@ -16,7 +16,8 @@ impl ObjectState {
         let dropped_labels = self.current.dropped.values().map(|dropped| dropped.label);
         let has_one_label = self.current.labels().chain(dropped_labels).all(|other| other == label);
         let knows_holders = self.holders.contains(&Member::At) && !self.is_record_lost;
-        if !has_one_label || !knows_holders {
+        // An answer for all holders is refused whole if policy gives its copy to none of the others.
+        if !has_one_label || !knows_holders || !situation.can_receive_from_origin(self.object.other_recipient()) {
             return None;
         }
 

@@ -57,7 +57,14 @@ impl Model {
 
         let (state, operation) = match self.objects.get(&object.number).cloned() {
             Some(mut state) => {
+                let was_kept = state.is_kept;
                 let operation = state.apply_action(action, &self.situation)?;
+
+                // An object stays kept until a hub gets it, and the model does not know when a shut-out hub does.
+                if was_kept && !state.is_kept && !self.situation.can_receive_from_origin(object.partner) {
+                    return None;
+                }
+
                 state.update_fallback(action);
                 if action != Action::Edit {
                     state.stop_requiring_earlier_version();
@@ -134,6 +141,11 @@ impl Model {
         for state in self.objects.values_mut() {
             update_expectations_after_disturbance(state, disturbance, other, since);
             state.answer_group(disturbance, self.situation.now);
+
+            // What was queued leaves only now.
+            if disturbance == Disturbance::UnsignedOrigin && state.sent_at > since {
+                state.sent_at = self.situation.now;
+            }
         }
         true
     }
@@ -149,6 +161,8 @@ fn update_expectations_after_disturbance(
     if disturbance.is_restore() {
         relax_expectations_after_restore(state, disturbance.affected_member(), since);
         state.relax_after_overlapped_restore(disturbance.affected_member(), other, since);
+    }
+    if disturbance.is_restore() || disturbance == Disturbance::ApprovalAfterRestore {
         state.relax_notices_after_restore(disturbance, since);
     }
 

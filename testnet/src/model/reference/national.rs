@@ -43,6 +43,10 @@ impl ObjectState {
             self.stop_requiring_quotes_and_reports();
         }
 
+        // An embargo replaces the queued first version, so no hub ever gets one.
+        let is_all_queued = self.markers.values().all(|(_, time)| situation.is_queued(*time));
+        self.is_kept |= is_all_queued && version.embargo_until.is_some();
+
         if !self.must_wait(version, situation) {
             self.waiting = None;
             self.is_kept = self.stays_kept(version);
@@ -74,7 +78,8 @@ impl ObjectState {
     /// Whether the object is still kept once this version has stopped waiting.
     fn stays_kept(&self, version: &Version) -> bool {
         let has_recipients = !version.to.is_empty() || version.has_standing_rule;
-        self.is_kept && self.object.first_label == FirstLabel::Kept && !has_recipients
+        self.is_kept
+            && (version.embargo_until.is_some() || self.object.first_label == FirstLabel::Kept && !has_recipients)
     }
 
     /// Holders keep the earlier version, unless the one that waits restricts it.
