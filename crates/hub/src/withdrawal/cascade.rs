@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cresset_interop::alert::{ALERT_MEDIA_TYPE, MESSAGE_MEDIA_TYPE};
 use cresset_interop::annotation::is_annotation;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion, SECONDS_PER_DAY, UnixSeconds};
 use cresset_provenance::StoreError;
@@ -347,18 +348,22 @@ impl Withdrawals {
         Ok(Some(if destroys { Class::SourceProtection } else { Class::Error }))
     }
 
-    /// Whether a note is about another hub's object, of which this hub has since got the empty version that ends its access.
+    /// Whether a note or message is about another hub's object, of which this hub has since got the empty version that ends
+    /// its access.
     fn is_annotated_object_now_unshared(
         &self,
         Dependent { record, source, .. }: &Dependent,
     ) -> Result<bool, StoreError> {
-        if !is_annotation(&record.object.uuid) || source.origin == self.log.me {
+        let is_remark = is_annotation(&record.object.uuid) || record.format == MESSAGE_MEDIA_TYPE;
+        if !is_remark || source.origin == self.log.me {
             return Ok(false);
         }
 
         let versions = self.store.catalog.unfiltered_version_history(&source.uuid)?;
         let had_content = versions.iter().any(|copy| copy.object.version == source.version && copy.units > 1);
-        Ok(had_content && versions.last().is_some_and(|newest| newest.units == 1))
+        // A whole alert can be one unit.
+        let is_emptied = |newest: &ObjectRecord| newest.units == 1 && newest.format != ALERT_MEDIA_TYPE;
+        Ok(had_content && versions.last().is_some_and(is_emptied))
     }
 
     /// Whether an earlier release stored a dependent and all versions of its input, so that no plan has shown this effect.
