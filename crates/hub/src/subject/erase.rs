@@ -179,9 +179,11 @@ impl DataSubjectService {
             if is_served && !is_rest_waiting {
                 let result = self.republish(uuid, needle, &request.rest, user, &mut erased);
 
-                // An `Invalid` error concerns one object and is only reported. Other errors end the request.
+                // These errors concern one object, whose input this request may just have erased. Others end the request.
                 match result {
-                    Err(error) if error.kind == ErrorKind::Invalid => erased.obstacle = Some(error.message),
+                    Err(error) if matches!(error.kind, ErrorKind::Invalid | ErrorKind::NotFound) => {
+                        erased.obstacle = Some(error.message);
+                    }
                     result => result?,
                 }
             }
