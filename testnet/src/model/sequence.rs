@@ -268,9 +268,7 @@ impl Run<'_> {
         disturb::advance_clock_to_slot_end(&self.hubs)?;
 
         // A lost disk takes the records of its last minutes, and of an emergency stop, with it (`docs/limits.md`).
-        let loses_disk = has_begun(Disturbance::RestoreOrigin) || has_begun(Disturbance::DeadTokenOrigin);
-        let loses_records =
-            has_begun(Disturbance::RestoreOriginEarly) || loses_disk && has_begun(Disturbance::EmergencyStop);
+        let loses_records = has_begun(Disturbance::RestoreOriginEarly) || loses_disk_during_stop(steps);
         compare::export_and_audit_bundles(
             &self.hubs,
             if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED },
@@ -345,4 +343,18 @@ impl Run<'_> {
             self.findings.entry(fault.object).or_insert((fault, self.begun));
         }
     }
+}
+
+/// Whether the origin's restore overlaps its emergency stop.
+fn loses_disk_during_stop(steps: &[Step]) -> bool {
+    use Disturbance::{DeadTokenOrigin, EmergencyStop, RestoreOrigin};
+
+    let beginnings = Vec::from_iter(steps.iter().filter(|step| step.begun().is_some()));
+    beginnings.windows(2).any(|pair| {
+        matches!(
+            pair,
+            [Step::Begin(EmergencyStop), Step::Meanwhile(RestoreOrigin | DeadTokenOrigin)]
+                | [Step::Begin(RestoreOrigin | DeadTokenOrigin), Step::Meanwhile(EmergencyStop)]
+        )
+    })
 }
