@@ -32,9 +32,17 @@ pub(crate) struct SupersededScope {
     /// At other hubs, in direct views only, because a public leaf would show that the object has a TLP:RED part.
     #[n(4)]
     pub(crate) direct: BTreeMap<HubId, ObjectVersion>,
+    /// Versions that a restriction ends while some of their holders get nothing in their place.
+    #[n(5)]
+    pub(crate) unreplaced: Option<ObjectVersion>,
 }
 
 impl SupersededScope {
+    /// The scope that ends versions at this hub alone.
+    pub(crate) const fn local(uuid: ObjectUuid, here: ObjectVersion) -> Self {
+        Self { uuid, here, hubs: BTreeMap::new(), unshared: None, direct: BTreeMap::new(), unreplaced: None }
+    }
+
     /// Everything that was decided about an object.
     pub(crate) fn load_decided(store: &Store, uuid: &ObjectUuid) -> Result<Option<Self>, StoreError> {
         Table::ScopesDecided.open(store).get_cbor(uuid)
@@ -72,6 +80,7 @@ impl SupersededScope {
             self.direct.entry(*hub).or_insert(self.here.min(*version));
         }
         self.unshared = self.unshared.or(earlier.unshared.min(Some(self.here)));
+        self.unreplaced = self.unreplaced.or(earlier.unreplaced.min(Some(self.here)));
     }
 
     fn hubs_where_superseded(&self, version: ObjectVersion) -> BTreeSet<HubId> {

@@ -21,11 +21,20 @@ const REASON: &[u8] = b"superseded";
 /// The only class that makes no holder destroy its copy.
 const CLASS: WithdrawReason = WithdrawReason::Error;
 
+/// Whether the holders of a superseded view are sent a later version, with which they can compare it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Succession {
+    Follows,
+    /// It waits, or not even a notice may be sent. So what is derived from the view ends with it.
+    Withheld,
+}
+
 /// Builds the leaf that supersedes `target`. `None` without the target's opening.
 pub(crate) fn build_leaf(
     store: &Store,
     maker: &LeafMaker<'_>,
     target: &LeafRef,
+    succession: Succession,
 ) -> Result<Option<NewLeaf>, StoreError> {
     let Some(Opening { r: secret, .. }) = store.logs.opening(&target.log, target.index)? else { return Ok(None) };
 
@@ -40,8 +49,12 @@ pub(crate) fn build_leaf(
 
     // Derive the blindings from the view's own, so that a holder of the view can rebuild and recognise the leaf.
     let blinding = |number: u8| Blinding::new(domain::WITHDRAW.digest(&[secret.as_bytes(), REASON, &[number]]));
-    let audit = AuditPart { r2: blinding(2), audit: REASON.to_vec() };
-    let opening = Opening { r: blinding(1), share: share.to_bytes(), inner_mac: audit.inner_mac() };
+    let (r, r2) = match succession {
+        Succession::Follows => (blinding(1), blinding(2)),
+        Succession::Withheld => (blinding(3), blinding(4)),
+    };
+    let audit = AuditPart { r2, audit: REASON.to_vec() };
+    let opening = Opening { r, share: share.to_bytes(), inner_mac: audit.inner_mac() };
     let record = BlindedRecord { opening, audit };
 
     let maker = LeafMaker { urgent: true, ..*maker };

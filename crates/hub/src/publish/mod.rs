@@ -366,6 +366,10 @@ pub struct PlannedPublish {
 }
 
 impl PlannedPublish {
+    fn waits(&self) -> bool {
+        !self.causes.is_empty()
+    }
+
     /// An auditor compares the flag of its leaves with its decision table, so nothing else may set that flag.
     fn is_urgent(&self) -> bool {
         self.plan.audit.situation.lane == Lane::Urgent

@@ -214,10 +214,9 @@ impl Withdrawals {
         let mut withdrawn = Vec::new();
         for found in found {
             let target = self.load_withdrawn_leaf(&found.withdrawal)?;
-            if self.is_supersession(log, found.leaf, &target)? {
-                superseded.push((found.index, target));
-            } else {
-                withdrawn.push(found);
+            match self.recognise_supersession(log, found.leaf, &target)? {
+                Some(succession) => superseded.push((found.index, target, succession)),
+                None => withdrawn.push(found),
             }
         }
 

@@ -26,7 +26,7 @@ use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::log::erasures::find_version_at_leaf;
 use crate::log::records::LeafMaker;
-use crate::log::supersession;
+use crate::log::supersession::{self, Succession};
 use crate::publish::supersede::restriction::{build_supersession_leaves, find_views_to_supersede, retry_journaling};
 use crate::serving::{Cause, Update, find_exclusion};
 use crate::tables::{self, Table};
@@ -35,11 +35,16 @@ use crate::tables::{self, Table};
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 impl Withdrawals {
-    /// Whether a withdrawal of `target`, found in `log`, only supersedes it. A hub that never opened the target cannot tell.
-    pub(super) fn is_supersession(&self, log: &LogId, leaf: &Leaf, target: &LeafRef) -> Result<bool, StoreError> {
+    /// `None` unless a withdrawal of `target`, found in `log`, only supersedes it. A hub that never opened the target cannot tell.
+    pub(super) fn recognise_supersession(&self, log: &LogId, leaf: &Leaf, target: &LeafRef) -> Result<Option<Succession>, StoreError> {
         let maker = LeafMaker { log, time: leaf.time, ..self.log.leaf_maker(true) };
-        let expected = supersession::build_leaf(&self.store, &maker, target)?;
-        Ok(expected.is_some_and(|expected| expected.entry.leaf == *leaf))
+        for succession in [Succession::Follows, Succession::Withheld] {
+            let expected = supersession::build_leaf(&self.store, &maker, target, succession)?;
+            if expected.is_some_and(|expected| expected.entry.leaf == *leaf) {
+                return Ok(Some(succession));
+            }
+        }
+        Ok(None)
     }
 
     /// Stops serving and relaying the `views` that are declared replaced, each at this index of `log`. The caller holds the ingest lock.
@@ -47,13 +52,13 @@ impl Withdrawals {
         &self,
         origin: &HubEntry,
         log: LogId,
-        views: &[(LeafIndex, LeafRef)],
+        views: &[(LeafIndex, LeafRef, Succession)],
     ) -> Result<(), StoreError> {
         let mut update = Update::default();
         let mut envelopes = Vec::new();
         let mut newest_by_object = BTreeMap::new();
 
-        for (index, view) in views {
+        for (index, view, succession) in views {
             // A log may be scanned twice, but each view is handled once.
             if superseded::is_superseded_or_withdrawn(&self.store, &view.leaf)? {
                 continue;
@@ -66,8 +71,8 @@ impl Withdrawals {
 
             if let Some((uuid, version)) = find_version_at_leaf(&self.store, &view.log, view.index)? {
                 update.exclude_up_to(origin, ObjectRef { uuid, version, log, index: *index }, Cause::Superseded, None);
-                let last = newest_by_object.entry(uuid).or_insert(version);
-                *last = version.max(*last);
+                let last = newest_by_object.entry(uuid).or_insert((version, *succession));
+                *last = (version, *succession).max(*last);
             }
         }
 
@@ -133,31 +138,32 @@ impl Withdrawals {
 
     /// Protects an object whose next version is not served here, for example because we refused it. That version
     /// may restrict something that derived objects, such as reports, still quote. So this queues in `update` either
-    /// a check of those objects or their removal. `superseded_up_to` is the newest version that `update` itself
-    /// records as replaced.
+    /// a check of those objects or their removal. `superseded` is the newest version that `update` itself records as
+    /// replaced.
     fn queue_dependents_check_or_hiding(
         &self,
         origin: HubId,
         uuid: &ObjectUuid,
-        superseded_up_to: Option<ObjectVersion>,
+        superseded: Option<(ObjectVersion, Succession)>,
         update: &mut Update,
     ) -> Result<(), StoreError> {
         let versions = self.store.catalog.unfiltered_version_history(uuid)?;
         let Some(newest) = versions.last().filter(|newest| newest.origin == origin) else { return Ok(()) };
         let successor =
             find_exclusion(&self.store, &newest.object, Cause::SuccessorUnserved)?.map(|found| found.successor());
+        let succession = superseded.filter(|(last, _)| *last >= newest.object.version).map(|(_, succession)| succession);
 
-        // Go on only if we know of such a version, or the owner is blocked or in quarantine, so that its next version
-        // would wait unopened.
+        // Go on only if we know of such a version, or none will be opened: the owner withholds it, is blocked, or is in
+        // quarantine.
         let snapshot = self.log.membership.snapshot();
         let is_cut_off =
             origin != self.log.me && (!snapshot.may_receive(&origin) || snapshot.quarantine_of(&origin).is_some());
-        if successor.is_none() && !is_cut_off {
+        if successor.is_none() && !is_cut_off && succession != Some(Succession::Withheld) {
             return Ok(());
         }
 
         // The owner logs a version as superseded if the next one restricts something.
-        let is_restricted = superseded_up_to >= Some(newest.object.version)
+        let is_restricted = succession.is_some()
             || find_exclusion(&self.store, &newest.object, Cause::Superseded)?.is_some();
 
         // An ordinary check is enough if nothing was restricted, or if we can read the new version and compare the
@@ -211,7 +217,7 @@ impl Withdrawals {
     fn log_superseded_views(&self, scope: &SupersededScope) -> Result<bool, ServiceError> {
         let views = find_views_to_supersede(&self.publisher, scope)?;
         for views in views.chunks(LEAVES_PER_APPEND) {
-            self.append_urgent_leaves(|| Ok(build_supersession_leaves(&self.publisher, views)?))?;
+            self.append_urgent_leaves(|| Ok(build_supersession_leaves(&self.publisher, scope, views)?))?;
         }
 
         // A queued leaf can still be taken back, together with its version.

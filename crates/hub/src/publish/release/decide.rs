@@ -102,7 +102,7 @@ fn add_causes(service: &Publisher, planned: &mut PlannedPublish, submission: Sub
 impl Decision {
     /// Whether none of the version leaves now.
     pub(super) fn waits(&self) -> bool {
-        self.refusal.is_none() && !self.planned.causes.is_empty()
+        self.refusal.is_none() && self.planned.waits()
     }
 
     /// Runs the checks of a commit ahead of it, because only now can the publisher be told of a refusal.

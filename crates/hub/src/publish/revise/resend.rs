@@ -216,11 +216,11 @@ fn schedule_supersession_leaves(
     uuid: ObjectUuid,
     holders: &EarlierVersionHolders,
 ) -> Result<(), StoreError> {
-    let empty =
-        SupersededScope { uuid, here: holders.version, hubs: BTreeMap::new(), unshared: None, direct: BTreeMap::new() };
+    let empty = SupersededScope::local(uuid, holders.version);
     let mut scope = SupersededScope::load_decided(&service.store, &uuid)?.unwrap_or(empty);
 
     scope.here = scope.here.max(holders.version);
+    scope.unreplaced = scope.unreplaced.max(Some(holders.version));
     for hub in &holders.hubs {
         let last = scope.hubs.entry(*hub).or_insert(holders.version);
         *last = holders.version.max(*last);

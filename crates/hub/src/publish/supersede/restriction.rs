@@ -25,7 +25,8 @@ use crate::catalog::Catalog;
 use crate::catalog::ownership::{load_own_versions, load_release_tables};
 use crate::catalog::superseded::{self, SupersededScope, SupersededViews};
 use crate::catalog::views::{ReleasedView, reorder_container_first};
-use crate::log::{is_durable, supersession};
+use crate::log::is_durable;
+use crate::log::supersession::{self, Succession};
 use crate::membership::MembershipSnapshot;
 use crate::publish::class_index::ClassIndex;
 use crate::publish::derived::find_missing_restriction;
@@ -44,12 +45,7 @@ pub(in crate::publish) fn supersede_ahead_of_version(
     service: &Publisher,
     planned: &mut PlannedPublish,
 ) -> Result<(), StoreError> {
-    // A notice is a version too, and would take the number that the waiting one may need.
-    let holders = planned.earlier_holders.clone();
-    planned.earlier_holders.iter_mut().for_each(|holders| holders.notified = false);
     set_superseded_views(service, planned)?;
-    planned.earlier_holders = holders;
-
     let Some(superseded) = &planned.superseded else { return Ok(()) };
     journal_superseded_scope(service, superseded.scope.clone(), Leaves::Outstanding)
 }
@@ -190,6 +186,8 @@ struct Successor<'a> {
     unrecoverable: BTreeMap<HubId, BTreeSet<u32>>,
     /// Those of them that are so because of a TLP:RED part, which readers of the rest must not infer from a public leaf.
     concealed: BTreeSet<HubId>,
+    /// Whether it leaves out a holder in good standing, who gets no notice either.
+    abandons_holder: bool,
 }
 
 impl<'a> Successor<'a> {
@@ -209,8 +207,8 @@ impl<'a> Successor<'a> {
         let concealed =
             if is_announced { collect_recipients_by_mode(planned, DeliveryMode::Direct) } else { BTreeSet::new() };
 
-        let now = service.log.now();
-        let mut successor = Self { catalog: &service.catalog, planned, now, is_announced, unrecoverable, concealed };
+        let (catalog, now) = (&service.catalog, service.log.now());
+        let mut successor = Self { catalog, planned, now, is_announced, unrecoverable, concealed, abandons_holder: false };
         successor.add_unrecoverable_earlier_holders(&snapshot);
         successor
     }
@@ -220,14 +218,18 @@ impl<'a> Successor<'a> {
         let classes = &self.planned.plan.audit.classes;
         let has_red = classes.iter().any(|class| class.tlp == Tlp::Red);
         for holders in &self.planned.earlier_holders {
+            // A notice is a version too, and would take the number that a waiting one may need.
+            let is_notified = holders.notified && !self.planned.waits();
+
             for hub in &holders.hubs {
                 let is_blocked = !snapshot.may_receive(hub);
                 if is_blocked && has_red {
                     // It may get all of it later, so the block alone takes nothing away.
                     self.unrecoverable.insert(*hub, (0..).take(classes.len()).collect());
                     self.concealed.insert(*hub);
-                } else if !is_blocked && (!holders.notified || holders.tlp == Tlp::Red) {
+                } else if !is_blocked && (!is_notified || holders.tlp == Tlp::Red) {
                     self.unrecoverable.insert(*hub, BTreeSet::new());
+                    self.abandons_holder |= !is_notified;
                 }
             }
         }
@@ -250,6 +252,7 @@ impl<'a> Successor<'a> {
             hubs: hubs.into_iter().map(|hub| (hub, version)).collect(),
             unshared: (!self.is_announced).then_some(version),
             direct: direct.into_iter().map(|hub| (hub, version)).collect(),
+            unreplaced: (self.abandons_holder || (is_stricter && self.planned.waits())).then_some(version),
         }
     }
 
@@ -497,13 +500,16 @@ fn has_supersession_or_withdrawal(store: &Store, view: &NodeHash) -> Result<bool
 /// The leaves that supersede these views, except those that already wait in the writer's queue.
 pub(crate) fn build_supersession_leaves(
     service: &Publisher,
+    scope: &SupersededScope,
     views: &[ReleasedView],
 ) -> Result<Vec<NewLeaf>, StoreError> {
     let maker = service.log.leaf_maker(true);
     let mut leaves = Vec::new();
     for view in views {
         if service.store.publish_state(&supersession::idempotency_key(&view.leaf.leaf))?.is_none() {
-            leaves.extend(supersession::build_leaf(&service.store, &maker, &view.leaf)?);
+            let is_withheld = scope.unreplaced >= Some(view.version);
+            let succession = if is_withheld { Succession::Withheld } else { Succession::Follows };
+            leaves.extend(supersession::build_leaf(&service.store, &maker, &view.leaf, succession)?);
         }
     }
     Ok(leaves)
@@ -514,9 +520,8 @@ pub(crate) fn build_supersession_leaves_for_plan(
     service: &Publisher,
     planned: &PlannedPublish,
 ) -> Result<Vec<NewLeaf>, StoreError> {
-    let newest =
-        planned.superseded.as_ref().and_then(|superseded| superseded.views.chunks(VIEWS_WITH_VERSION_MAX).next());
-    build_supersession_leaves(service, newest.unwrap_or_default())
+    let Some(SupersededViews { scope, views }) = planned.superseded.as_deref() else { return Ok(Vec::new()) };
+    build_supersession_leaves(service, scope, views.chunks(VIEWS_WITH_VERSION_MAX).next().unwrap_or_default())
 }
 
 /// Records that a newly logged version ends earlier, more widely shared ones. The record goes to the journal, a

@@ -293,7 +293,9 @@ pub(in crate::publish) fn describe_withdrawals_caused_by_version(
     // withdrawn for the derived objects.
     let hubs =
         find_hubs_losing_units(&service.catalog, &earlier, &planned.plan.audit, || Ok(Some(object.units.clone())))?;
-    let derived = if is_new { find_derived_to_withdraw(service, planned, !hubs.is_empty())? } else { BTreeSet::new() };
+    let is_unreplaced = planned.superseded.as_ref().is_some_and(|superseded| superseded.scope.unreplaced.is_some());
+    let is_withdrawn = !hubs.is_empty() || is_unreplaced;
+    let derived = if is_new { find_derived_to_withdraw(service, planned, is_withdrawn)? } else { BTreeSet::new() };
 
     Ok(AffectedObject {
         uuid: object.uuid.hyphenated(),

@@ -355,6 +355,35 @@ async fn a_held_version_is_compared_and_a_refused_one_destroys_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restriction_that_waits_ends_derived_objects_and_an_edit_that_waits_does_not() {
+    let (hub, ee) = two_hubs().await;
+    let at = &hub.services;
+    share_all(at, &[1, 2, 3]).await;
+    replicate(at, &ee);
+    for input in 1..=3 {
+        share(at, 10 + input, GREEN, None, &[input]).await;
+        share(&ee, 20 + input, GREEN, None, &[input]).await;
+    }
+
+    let changes = [(1, AMBER, Some("EE,LU"), false), (2, GREEN, Some("LU"), true), (3, GREEN, None, false)];
+    for (number, label, to, only) in changes {
+        send(at, labelled(number, 200, label), json!({ "to": to, "only": only, "hold_s": 600 })).await.unwrap();
+    }
+    work(at);
+    assert!(block_in_place(|| at.withdrawals.log_supersessions()).unwrap());
+    work(at);
+    replicate(at, &ee);
+    cascade(at);
+    cascade(&ee);
+
+    let expected = [Some(Class::Error), Some(Class::Error), None];
+    assert_eq!([11, 12, 13].map(|number| class(at, number)), expected);
+    assert_eq!([21, 22, 23].map(|number| class(&ee, number)), expected);
+    // The inputs themselves are superseded, and not withdrawn.
+    assert_eq!([1, 2, 3].map(|number| (is_served(&ee, number), class(&ee, number))), [(false, None), (false, None), (true, None)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_note_that_names_no_input_follows_its_subject() {
     let (hub, ee) = two_hubs().await;
     let at = &hub.services;
