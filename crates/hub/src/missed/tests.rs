@@ -117,6 +117,20 @@ async fn an_unblocked_hub_gets_only_the_new_objects_that_were_meant_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_hub_that_was_named_while_it_was_blocked_inherits_amber_and_no_red() {
+    let (hub, ee) = hubs().await;
+    let at = &hub.services;
+    block(at, ee.log.me);
+    publish(at, 1, 100, "tlp:amber", Some("EE")).await;
+    publish(at, 2, 100, "tlp:red", Some("EE")).await;
+
+    unblock(at, ee.log.me);
+    publish(at, 1, 200, "tlp:amber", None).await;
+    publish(at, 2, 200, "tlp:red", None).await;
+    assert_eq!([1, 2].map(|number| served(at, &ee, id(number))), [Some(200), None]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_missed_red_version_waits_until_it_is_published_again() {
     let (hub, ee) = hubs().await;
     let at = &hub.services;

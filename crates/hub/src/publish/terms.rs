@@ -18,6 +18,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use super::intake::{destroy_by, marking, related};
+use super::supersede::notices::{find_deferred_classes, released_classes};
 use super::{PlannedPublish, PublishError, Publisher};
 use crate::catalog::ownership::{Recipients, has_named_recipients, load_own_versions, load_recipients};
 use crate::membership::MembershipSnapshot;
@@ -138,7 +139,7 @@ impl TermsResolver<'_> {
                 add_recipients_of(&mut terms.addressing, table);
                 terms.source.clone_from(&table.situation.object.source);
                 terms.destroy_by = find_destruction_deadline(table);
-                raise_ceiling(&mut terms.addressing, table);
+                raise_ceiling(&mut terms.addressing, self.engine, table);
             }
         }
         terms.source = terms.source.or(self.service.catalog.find_source(newest)?);
@@ -274,15 +275,17 @@ fn cap_for_source(ceiling: Option<Ceiling>, source: &str) -> Ceiling {
     if source == OPERATORS { ceiling } else { Ceiling { tlp: ceiling.tlp.min(Tlp::AmberStrict), ..ceiling } }
 }
 
-/// Raises the ceiling of `addressing` to what a release gives to the hubs that it addresses.
-fn raise_ceiling(addressing: &mut Addressing, table: &ReleaseAudit) {
+/// Raises the ceiling of `addressing` to what a release gives to the hubs that it addresses, now or when they catch up.
+fn raise_ceiling(addressing: &mut Addressing, engine: &Engine, table: &ReleaseAudit) {
     let mut ceiling = addressing.ceiling.unwrap_or(LOWEST_CEILING);
     for (position, hub) in table.recipients.iter().enumerate() {
         if !addressing.to.contains(&hub.hub) && addressing.groups.is_disjoint(&hub.groups) {
             continue;
         }
 
-        for class in table.released_classes(position).into_iter().filter_map(|at| table.classes.get(at as usize)) {
+        // No hub catches up on TLP:RED.
+        let deferred = find_deferred_classes(engine, table, hub).into_iter().filter(|class| class.tlp != Tlp::Red);
+        for class in released_classes(table, position).into_iter().chain(deferred) {
             ceiling.tlp = ceiling.tlp.max(class.tlp);
             ceiling.covers_unlabelled |= class.tlp_is_default;
             ceiling.covers_telemetry |= table.situation.object.kind != ObjectKind::Intelligence;
@@ -387,9 +390,9 @@ impl PlannedPublish {
     }
 
     /// The terms that the next version inherits once this plan is executed.
-    pub(crate) fn terms_after_release(&self) -> Option<Terms> {
+    pub(crate) fn terms_after_release(&self, service: &Publisher) -> Option<Terms> {
         let mut terms = self.terms.as_deref()?.clone();
-        raise_ceiling(&mut terms.addressing, &self.plan.audit);
+        raise_ceiling(&mut terms.addressing, &service.policy.current_engine(), &self.plan.audit);
 
         if !self.plan.releases_nothing() {
             terms.reach = Reach::Released;

@@ -374,7 +374,7 @@ fn build_local_copy(
         data_key: None,
         observables: Vec::new(),
         retain_until: strictest.destroy_by,
-        terms: planned.terms_after_release().as_ref().map(codec::encode),
+        terms: planned.terms_after_release(service).as_ref().map(codec::encode),
     };
     Ok(service.catalog.new_indexed_object(record, finish_index()?, payload, verified))
 }

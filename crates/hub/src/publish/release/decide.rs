@@ -269,7 +269,7 @@ pub(in crate::publish) fn build_entry(
         outline: CatalogSummary::from_units(&object.units, schema).map(CatalogSummary::into_outline),
         digest: Some(object.native_digest),
         destroy_by: object.marking.destroy_by,
-        terms: planned.terms_after_release().map(Box::new),
+        terms: planned.terms_after_release(service).map(Box::new),
         ..Waiting::new((object.uuid, object.version), order, service.log.now())
     }))
 }

@@ -74,7 +74,7 @@ pub(in crate::publish) fn plan_supersession(
 
     let records = load_own_versions(&service.catalog, &planned.plan.object)?;
     let mut supersession = SupersessionPlan {
-        stores_version: planned.plan.releases_nothing() && needs_local_copy(planned, records.last()),
+        stores_version: planned.plan.releases_nothing() && needs_local_copy(service, planned, records.last()),
         has_unknown_holders: has_unknown_recipients(&service.catalog, &records)?,
         ..SupersessionPlan::default()
     };
@@ -90,10 +90,10 @@ pub(in crate::publish) fn plan_supersession(
 }
 
 /// Whether a version is stored even without recipients. A later one is, so that this hub stops serving the earlier.
-fn needs_local_copy(planned: &PlannedPublish, newest: Option<&ObjectRecord>) -> bool {
+fn needs_local_copy(service: &Publisher, planned: &PlannedPublish, newest: Option<&ObjectRecord>) -> bool {
     match newest {
         Some(copy) if copy.object.version == planned.plan.version => {
-            copy.is_content_lost() || has_new_terms(planned, copy) || ends_embargo_for_absent_hub(planned, copy)
+            copy.is_content_lost() || has_new_terms(service, planned, copy) || ends_embargo_for_absent_hub(planned, copy)
         }
         Some(copy) => copy.object.version < planned.plan.version,
         None => planned.store_unreleased,
@@ -110,8 +110,8 @@ fn ends_embargo_for_absent_hub(planned: &PlannedPublish, copy: &ObjectRecord) ->
 }
 
 /// Whether a version that no hub has gets other readers or recipients. Only a new copy records that, and tells readers who poll.
-fn has_new_terms(planned: &PlannedPublish, copy: &ObjectRecord) -> bool {
-    let (Some(stored), Some(new)) = (Terms::of(copy), planned.terms_after_release()) else { return false };
+fn has_new_terms(service: &Publisher, planned: &PlannedPublish, copy: &ObjectRecord) -> bool {
+    let (Some(stored), Some(new)) = (Terms::of(copy), planned.terms_after_release(service)) else { return false };
     let is_restated = (&new.addressing, new.serves_constituents) != (&stored.addressing, stored.serves_constituents);
     (stored.reach.is_kept() && !new.reach.is_kept()) || (stored.reach != Reach::Released && is_restated)
 }
@@ -393,10 +393,7 @@ impl HubsBehind {
             let Some((position, recipient)) = recipients.find(|(_, recipient)| recipient.hub == *hub) else { continue };
 
             classes.extend(released_classes(table, position));
-            if recipient.status == HubStatus::Suspended && !table.is_history() {
-                let active = HubPrincipal { status: HubStatus::Active, ..recipient.clone() };
-                classes.extend(find_permitted_classes(engine, table, &active));
-            }
+            classes.extend(find_deferred_classes(engine, table, recipient));
         }
         classes
     }
@@ -437,8 +434,13 @@ pub(in crate::publish) fn released_classes(table: &ReleaseAudit, position: usize
     table.released_classes(position).into_iter().filter_map(|class| table.classes.get(class as usize)).collect()
 }
 
-/// The classes that `engine` releases to a hub under the addressing and at the time of a release.
-fn find_permitted_classes<'t>(engine: &Engine, table: &'t ReleaseAudit, hub: &HubPrincipal) -> Vec<&'t MarkingClass> {
+/// The classes that a release would have given to a recipient, had that not been blocked or suspended.
+pub(in crate::publish) fn find_deferred_classes<'t>(engine: &Engine, table: &'t ReleaseAudit, recipient: &HubPrincipal) -> Vec<&'t MarkingClass> {
+    if recipient.status != HubStatus::Suspended || table.is_history() {
+        return Vec::new();
+    }
+
+    let hub = HubPrincipal { status: HubStatus::Active, ..recipient.clone() };
     let is_permitted = |class: &MarkingClass| engine.decide(&table.input_for(class.clone(), hub.clone())).is_permit();
 
     let container = table.container_marking();
