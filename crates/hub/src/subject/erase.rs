@@ -339,11 +339,11 @@ impl DataSubjectService {
             return Err(ServiceError::usage_error("the value is in a part of the object that this hub cannot edit"));
         }
 
-        // The revision is made from the stored version, so it must not replace an edit that has not left yet.
+        // The revision is made from the stored version, so it must not replace a waiting edit that leaves no number below it.
         let waiting = publisher.review().find_unsent(uuid)?;
         if waiting.is_some_and(|(_, edit)| edit.version > stored && Some(edit.version) <= revised.version) {
             return Err(ServiceError::usage_error(
-                "its next version waits; approve or reject that first, or MISP servers delete the event for good",
+                "its next version waits; reject that first, and send it again after the erasure",
             ));
         }
         Ok(revised)

@@ -464,8 +464,8 @@ async fn the_rest_of_the_stored_version_does_not_replace_an_edit_that_waits() {
     hub.pass(10);
 
     let done = erase(owner, NAME);
-    assert!(done.objects[0].withdrawn && done.objects[0].republished.is_none());
-    assert!(done.objects[0].obstacle.as_ref().unwrap().contains("its next version waits"));
+    assert!(done.objects[0].republished.is_some(), "{:?}", done.objects[0].obstacle);
+    assert!(served(owner, &uuid).contains("Dropped") && !served(owner, &uuid).contains(NAME));
     hub.pass(600);
     cresset_tasks::block_in_place(|| crate::publish::release::waiting::release_due(&owner.publisher)).unwrap();
     until(|| served(owner, &uuid).contains("Added")).await;

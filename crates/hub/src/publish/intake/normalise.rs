@@ -53,6 +53,8 @@ pub struct IntakeOptions {
     pub distribution: Option<u8>,
     /// Which object a file without a UUID is.
     pub identity: Identity,
+    /// The version for an object that states none, in the place of the current time.
+    pub version: Option<ObjectVersion>,
 }
 
 impl IntakeOptions {
@@ -66,7 +68,7 @@ impl IntakeOptions {
                 [only] => Identity::Planned(only.table.object),
                 _ => Identity::Ask,
             },
-            unlabelled: None,
+            ..Self::default()
         }
     }
 }
@@ -211,8 +213,8 @@ fn plan_and_record_event_amendment(
     let requested = Overrides { label, distribution: event.distribution.zip(level), ..Overrides::default() };
     let is_overridden = requested != Overrides::default();
 
-    let version = match event.timestamp {
-        Some(stated) => ObjectVersion(stated),
+    let version = match event.timestamp.map(ObjectVersion).or(options.version) {
+        Some(stated) => stated,
         None => assign_version_by_content(service, &uuid, secret, event.digest.unwrap_or_default(), &requested)?,
     };
 

@@ -15,6 +15,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_protocol::object::view::VerifiedView;
 use cresset_protocol::suite::Suite;
+use cresset_provenance::StoreError;
 use jiff::Timestamp;
 
 use crate::catalog::ownership::load_own_versions;
@@ -76,7 +77,7 @@ impl AppliedEdits {
 
 #[derive(Clone, Copy)]
 struct VersionAdvance {
-    now: UnixSeconds,
+    not_before: UnixSeconds,
     /// The hub assigned the version number, so unedited elements can keep their modification times.
     is_numbered_here: bool,
 }
@@ -114,7 +115,8 @@ pub(crate) fn prepare_revision(
 
     // Apply the edits, and advance the modification times that have to change with them.
     let is_numbered_here = identity::was_version_assigned_locally(service, uuid, version)?;
-    let next = VersionAdvance { now: service.log.now(), is_numbered_here };
+    let not_before = if has_waiting_edit(service, uuid, version)? { UnixSeconds(0) } else { service.log.now() };
+    let next = VersionAdvance { not_before, is_numbered_here };
     let edited = apply_edits(format.schema(), &mut object, edit, Some(next))?;
 
     // Advance the version, then write the object back in its own format. `floors` are the restrictions that its
@@ -131,6 +133,11 @@ pub(crate) fn prepare_revision(
         return Ok(revised);
     }
     normalise_and_validate_revision(service, uuid, version, document, parameters, &floors)
+}
+
+/// Whether a later version has not left yet. A revision of the stored one then takes the smallest step, so as not to replace it.
+fn has_waiting_edit(service: &Publisher, uuid: &ObjectUuid, stored: ObjectVersion) -> Result<bool, StoreError> {
+    Ok(service.review.find_unsent(uuid)?.is_some_and(|(_, edit)| edit.version > stored))
 }
 
 impl Publisher {
@@ -171,7 +178,8 @@ fn normalise_and_validate_revision(
     let format = service.find_format(parameters.media_type.as_deref());
     let newest = load_own_versions(&service.catalog, uuid)?.pop();
     let overrides = newest.map(|copy| identity::load_overrides(service, &copy)).transpose()?.unwrap_or_default();
-    let options = IntakeOptions { label: overrides.label, ..IntakeOptions::default() };
+    let below_edit = has_waiting_edit(service, uuid, version)?.then(|| ObjectVersion(version.0.saturating_add(VERSION_STEP)));
+    let options = IntakeOptions { label: overrides.label, version: below_edit, ..IntakeOptions::default() };
 
     let (document, mut amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
     for amendment in amendments.values_mut() {
@@ -296,7 +304,7 @@ fn apply_edits(
         if let Some(next) = next
             && next.must_advance_modification_time(unit, &unit_edit, has_advanced_time)
         {
-            has_advanced_time |= advance_modification_times(schema, unit, version, next.now);
+            has_advanced_time |= advance_modification_times(schema, unit, version, next.not_before);
         }
         number += 1;
     });
@@ -305,9 +313,9 @@ fn apply_edits(
 }
 
 /// Moves the modification times of a unit past the version; returns whether it has any.
-fn advance_modification_times(schema: &dyn Schema, unit: &mut Unit, version: ObjectVersion, now: UnixSeconds) -> bool {
+fn advance_modification_times(schema: &dyn Schema, unit: &mut Unit, version: ObjectVersion, not_before: UnixSeconds) -> bool {
     let times: Vec<_> =
-        unit.attributes.iter().map(|field| next_modification_time(schema, unit, field, version, now)).collect();
+        unit.attributes.iter().map(|field| next_modification_time(schema, unit, field, version, not_before)).collect();
     let has_any = times.iter().any(Option::is_some);
     for (field, time) in unit.attributes.iter_mut().zip(times) {
         if let Some(time) = time {
@@ -323,7 +331,7 @@ fn next_modification_time(
     unit: &Unit,
     field: &Attribute,
     version: ObjectVersion,
-    now: UnixSeconds,
+    not_before: UnixSeconds,
 ) -> Option<String> {
     let time = text(field)?;
     if !schema.roles(unit, field).has(FieldRoles::MODIFIED) {
@@ -337,6 +345,6 @@ fn next_modification_time(
     }
 
     let seconds = u64::try_from(time.parse::<Timestamp>().ok()?.as_second()).ok()? + VERSION_STEP;
-    let later = Timestamp::from_second(seconds.max(now.0).try_into().ok()?).ok()?;
+    let later = Timestamp::from_second(seconds.max(not_before.0).try_into().ok()?).ok()?;
     Some(format!("\"{later:.3}\""))
 }
