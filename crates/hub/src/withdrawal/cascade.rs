@@ -360,10 +360,19 @@ impl Withdrawals {
         }
 
         let versions = self.store.catalog.unfiltered_version_history(&source.uuid)?;
-        let had_content = versions.iter().any(|copy| copy.object.version == source.version && copy.units > 1);
-        // A whole alert can be one unit.
-        let is_emptied = |newest: &ObjectRecord| newest.units == 1 && newest.format != ALERT_MEDIA_TYPE;
-        Ok(had_content && versions.last().is_some_and(is_emptied))
+        let annotated = versions.iter().rfind(|copy| copy.object.version == source.version);
+        let Some((annotated, newest)) = annotated.zip(versions.last()) else { return Ok(false) };
+        Ok(self.is_empty(newest)? && !self.is_empty(annotated)?)
+    }
+
+    fn is_empty(&self, copy: &ObjectRecord) -> Result<bool, StoreError> {
+        if copy.units > 1 || copy.format != ALERT_MEDIA_TYPE {
+            return Ok(copy.units == 1);
+        }
+
+        // A whole alert can be one unit, but its notice has no fields.
+        let view = self.publisher.catalog().open_if_readable(&copy.object)?;
+        Ok(view.is_some_and(|view| view.units().iter().all(|unit| unit.attributes.is_empty())))
     }
 
     /// Whether an earlier release stored a dependent and all versions of its input, so that no plan has shown this effect.
