@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use cresset_interop::intake::{IntakeSummary, StatedLabel};
 use cresset_interop::{Format, ParsedObject, Warning};
 use cresset_policy::plan::ReleaseOrigin;
-use cresset_policy::{Addressing, Engine, Lane, Recipient, ReleaseAudit, ReleasePlan, plan_release_in};
+use cresset_policy::{Addressing, Engine, HubPlan, Lane, Recipient, ReleaseAudit, ReleasePlan, plan_release_in};
 use cresset_protocol::ids::{HubId, ObjectVersion, RosterDigest};
-use cresset_protocol::object::cti::CtiObject;
+use cresset_protocol::object::cti::{CtiObject, UnitKind};
 use cresset_protocol::object::marking::Tlp;
 use cresset_protocol::object::sector::Sectors;
 
@@ -17,6 +17,7 @@ use crate::order::{PublishParameters, describe_misp_distribution};
 use crate::parallel;
 use crate::publish::intake::normalise::parse_and_mark;
 use crate::publish::intake::{destroy_by, marking, related};
+use crate::publish::supersede::notices::{find_deferred_classes, released_classes};
 use crate::publish::terms::{ResolvedTerms, TermsResolver};
 use crate::publish::versions::history::address_only_followers;
 use crate::publish::{Derivation, PlannedPublish, PublishError, Publisher, ReleaseObstacle, derived};
@@ -268,6 +269,13 @@ impl<'a> Planner<'a> {
         };
 
         let plan = plan_for(addressing)?;
+        let amended = parameters.amendments.get(&(object.uuid, object.version));
+        if amended.is_some_and(|amended| amended.has_derived_uuid) && withholds_all_values(self.engine, &plan) {
+            // The rest of a list is an empty event. It goes to nobody, and the rules on its values remain the reason.
+            let hubs = plan.hubs.into_iter().map(|hub| HubPlan { released: [].into(), view: None, ..hub }).collect();
+            return Ok(ReleasePlan { hubs, ..plan_for(&Addressing { only: true, ..Addressing::default() })? });
+        }
+
         match parameters.followers.as_ref().and_then(|followers| address_only_followers(&plan.audit, followers)) {
             Some(addressing) => Ok(plan_for(&addressing)?),
             None => Ok(plan),
@@ -333,6 +341,23 @@ impl<'a> Planner<'a> {
             is_kept_here: false,
         })
     }
+}
+
+/// Whether a plan releases an object without any of its values, counting what blocked and suspended hubs get later.
+fn withholds_all_values(engine: &Engine, plan: &ReleasePlan) -> bool {
+    let table = &plan.audit;
+    let values = plan.units.iter().zip(table.unit_classes()).filter(|(unit, _)| unit.kind == UnitKind::Attribute);
+    let value_classes = BTreeSet::from_iter(values.map(|(_, class)| class));
+    if value_classes.is_empty() || plan.releases_nothing() {
+        return false;
+    }
+
+    let mut given = BTreeSet::new();
+    for (position, recipient) in table.recipients.iter().enumerate() {
+        given.extend(released_classes(table, position));
+        given.extend(find_deferred_classes(engine, table, recipient));
+    }
+    value_classes.into_iter().filter_map(|class| table.classes.get(class as usize)).all(|class| !given.contains(class))
 }
 
 /// Every hub that could be a recipient, as policy sees it.

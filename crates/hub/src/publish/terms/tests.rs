@@ -312,3 +312,18 @@ async fn the_rest_still_waits_if_an_erasure_removes_the_reason_for_the_second_pe
     assert_ne!(*number, old.0);
     assert_eq!(waiting.cause_names(), ["second-person:amber"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_whose_values_all_stay_is_not_released_as_an_empty_event() {
+    let hub = Bench::start().await;
+    let query = PublishQuery { label: Some("green".into()), title: Some("Networks".into()), ..plain() };
+    let publish = async |list: &str| {
+        let publisher = &hub.0.services.publisher;
+        publisher.publish_file(Some(1_001), list.into(), query.clone()).await.unwrap().objects.remove(0)
+    };
+
+    let private = publish("10.1.2.3\n10.1.2.4\n").await;
+    assert!(private.views.is_empty() && private.hubs.iter().all(|hub| hub.released.is_empty()), "{private:?}");
+    assert_eq!(private.unclear.len(), 1, "{private:?}");
+    assert!(!publish("10.1.2.5\nbeacon.evil.example\n").await.views.is_empty());
+}
