@@ -36,7 +36,12 @@ const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 impl Withdrawals {
     /// `None` unless a withdrawal of `target`, found in `log`, only supersedes it. A hub that never opened the target cannot tell.
-    pub(super) fn recognise_supersession(&self, log: &LogId, leaf: &Leaf, target: &LeafRef) -> Result<Option<Succession>, StoreError> {
+    pub(super) fn recognise_supersession(
+        &self,
+        log: &LogId,
+        leaf: &Leaf,
+        target: &LeafRef,
+    ) -> Result<Option<Succession>, StoreError> {
         let maker = LeafMaker { log, time: leaf.time, ..self.log.leaf_maker(true) };
         for succession in [Succession::Follows, Succession::Withheld] {
             let expected = supersession::build_leaf(&self.store, &maker, target, succession)?;
@@ -151,7 +156,8 @@ impl Withdrawals {
         let Some(newest) = versions.last().filter(|newest| newest.origin == origin) else { return Ok(()) };
         let successor =
             find_exclusion(&self.store, &newest.object, Cause::SuccessorUnserved)?.map(|found| found.successor());
-        let succession = superseded.filter(|(last, _)| *last >= newest.object.version).map(|(_, succession)| succession);
+        let succession =
+            superseded.filter(|(last, _)| *last >= newest.object.version).map(|(_, succession)| succession);
 
         // Go on only if we know of such a version, or none will be opened: the owner withholds it, is blocked, or is in
         // quarantine.
@@ -163,8 +169,8 @@ impl Withdrawals {
         }
 
         // The owner logs a version as superseded if the next one restricts something.
-        let is_restricted = succession.is_some()
-            || find_exclusion(&self.store, &newest.object, Cause::Superseded)?.is_some();
+        let is_restricted =
+            succession.is_some() || find_exclusion(&self.store, &newest.object, Cause::Superseded)?.is_some();
 
         // An ordinary check is enough if nothing was restricted, or if we can read the new version and compare the
         // two.

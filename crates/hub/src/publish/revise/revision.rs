@@ -178,7 +178,8 @@ fn normalise_and_validate_revision(
     let format = service.find_format(parameters.media_type.as_deref());
     let newest = load_own_versions(&service.catalog, uuid)?.pop();
     let overrides = newest.map(|copy| identity::load_overrides(service, &copy)).transpose()?.unwrap_or_default();
-    let below_edit = has_waiting_edit(service, uuid, version)?.then(|| ObjectVersion(version.0.saturating_add(VERSION_STEP)));
+    let below_edit =
+        has_waiting_edit(service, uuid, version)?.then(|| ObjectVersion(version.0.saturating_add(VERSION_STEP)));
     let options = IntakeOptions { label: overrides.label, version: below_edit, ..IntakeOptions::default() };
 
     let (document, mut amendments) = normalise::prepare_document(service, format, document, options, overrides.user)?;
@@ -313,7 +314,12 @@ fn apply_edits(
 }
 
 /// Moves the modification times of a unit past the version; returns whether it has any.
-fn advance_modification_times(schema: &dyn Schema, unit: &mut Unit, version: ObjectVersion, not_before: UnixSeconds) -> bool {
+fn advance_modification_times(
+    schema: &dyn Schema,
+    unit: &mut Unit,
+    version: ObjectVersion,
+    not_before: UnixSeconds,
+) -> bool {
     let times: Vec<_> =
         unit.attributes.iter().map(|field| next_modification_time(schema, unit, field, version, not_before)).collect();
     let has_any = times.iter().any(Option::is_some);

@@ -93,7 +93,9 @@ pub(in crate::publish) fn plan_supersession(
 fn needs_local_copy(service: &Publisher, planned: &PlannedPublish, newest: Option<&ObjectRecord>) -> bool {
     match newest {
         Some(copy) if copy.object.version == planned.plan.version => {
-            copy.is_content_lost() || has_new_terms(service, planned, copy) || ends_embargo_for_absent_hub(planned, copy)
+            copy.is_content_lost()
+                || has_new_terms(service, planned, copy)
+                || ends_embargo_for_absent_hub(planned, copy)
         }
         Some(copy) => copy.object.version < planned.plan.version,
         None => planned.store_unreleased,
@@ -435,7 +437,11 @@ pub(in crate::publish) fn released_classes(table: &ReleaseAudit, position: usize
 }
 
 /// The classes that a release would have given to a recipient, had that not been blocked or suspended.
-pub(in crate::publish) fn find_deferred_classes<'t>(engine: &Engine, table: &'t ReleaseAudit, recipient: &HubPrincipal) -> Vec<&'t MarkingClass> {
+pub(in crate::publish) fn find_deferred_classes<'t>(
+    engine: &Engine,
+    table: &'t ReleaseAudit,
+    recipient: &HubPrincipal,
+) -> Vec<&'t MarkingClass> {
     if recipient.status != HubStatus::Suspended || table.is_history() {
         return Vec::new();
     }

@@ -208,7 +208,8 @@ impl<'a> Successor<'a> {
             if is_announced { collect_recipients_by_mode(planned, DeliveryMode::Direct) } else { BTreeSet::new() };
 
         let (catalog, now) = (&service.catalog, service.log.now());
-        let mut successor = Self { catalog, planned, now, is_announced, unrecoverable, concealed, abandons_holder: false };
+        let mut successor =
+            Self { catalog, planned, now, is_announced, unrecoverable, concealed, abandons_holder: false };
         successor.add_unrecoverable_earlier_holders(&snapshot);
         successor
     }

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cresset_interop::Formats;
+use cresset_interop::alert::ALERT_MEDIA_TYPE;
 use cresset_policy::detectors::NationalSources;
 use cresset_policy::{Client, ClientKind};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::limits::PARENTS_MAX;
 use cresset_tasks::block_in_place;
 use data_encoding::BASE64;
@@ -380,7 +382,42 @@ async fn a_restriction_that_waits_ends_derived_objects_and_an_edit_that_waits_do
     assert_eq!([11, 12, 13].map(|number| class(at, number)), expected);
     assert_eq!([21, 22, 23].map(|number| class(&ee, number)), expected);
     // The inputs themselves are superseded, and not withdrawn.
-    assert_eq!([1, 2, 3].map(|number| (is_served(&ee, number), class(&ee, number))), [(false, None), (false, None), (true, None)]);
+    assert_eq!(
+        [1, 2, 3].map(|number| (is_served(&ee, number), class(&ee, number))),
+        [(false, None), (false, None), (true, None)]
+    );
+}
+
+async fn annotate(hub: &HubServices, subject: u8) -> ObjectUuid {
+    let note = cresset_interop::misp::served::annotation_event_uuid(&id(subject), &id(2), &id(3));
+    let document = json!({ "Event": {
+        "uuid": note.hyphenated(), "extends_uuid": list(&[subject]), "info": "Notes", "timestamp": "100",
+        "distribution": "3", "published": true, "Tag": [{ "name": GREEN }],
+    }});
+    send(hub, document.to_string().into_bytes(), json!({ "hold_s": 0 })).await.unwrap();
+    note
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_remark_on_an_alert_outlives_an_update_and_ends_with_a_notice() {
+    let (hub, ee) = two_hubs().await;
+    let at = &hub.services;
+    let alert = async |version: u64, to: &str| {
+        let alert = json!({
+            "id": list(&[1]), "version": version, "tlp": "TLP:GREEN", "kind": "incident", "severity": "high", "title": "Wiper",
+        });
+        let query = json!({ "media_type": ALERT_MEDIA_TYPE, "to": to, "only": true, "hold_s": 0 });
+        send(at, alert.to_string().into_bytes(), query).await.unwrap();
+        replicate(at, &ee);
+        cascade(&ee);
+    };
+
+    alert(10, "EE,LU").await;
+    let note = annotate(&ee, 1).await;
+    alert(20, "EE,LU").await;
+    assert_eq!(ee.withdrawals.latest_withdrawal_class(&note).unwrap(), None);
+    alert(30, "LU").await;
+    assert_eq!(ee.withdrawals.latest_withdrawal_class(&note).unwrap(), Some(Class::Error));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -390,12 +427,7 @@ async fn a_note_that_names_no_input_follows_its_subject() {
     share(at, 1, GREEN, None, &[]).await;
     replicate(at, &ee);
 
-    let note = cresset_interop::misp::served::annotation_event_uuid(&id(1), &id(2), &id(3));
-    let document = json!({ "Event": {
-        "uuid": note.hyphenated(), "extends_uuid": list(&[1]), "info": "Notes", "timestamp": "100",
-        "distribution": "3", "published": true, "Tag": [{ "name": GREEN }],
-    }});
-    send(&ee, document.to_string().into_bytes(), json!({ "hold_s": 0 })).await.unwrap();
+    let note = annotate(&ee, 1).await;
     replicate(&ee, at);
     let serves_note = |hub: &HubServices| {
         cascade(hub);
