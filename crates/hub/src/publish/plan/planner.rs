@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use cresset_interop::intake::{IntakeSummary, StatedLabel};
 use cresset_interop::{Format, ParsedObject, Warning};
-use cresset_policy::plan::ReleaseOrigin;
-use cresset_policy::{Addressing, Engine, HubPlan, Lane, Recipient, ReleaseAudit, ReleasePlan, plan_release_in};
+use cresset_policy::plan::{HubPlan, ReleaseOrigin};
+use cresset_policy::{Addressing, Engine, Lane, Recipient, ReleaseAudit, ReleasePlan, plan_release_in};
 use cresset_protocol::ids::{HubId, ObjectVersion, RosterDigest};
 use cresset_protocol::object::cti::{CtiObject, UnitKind};
 use cresset_protocol::object::marking::Tlp;

@@ -13,7 +13,7 @@ use cresset_tasks::block_in_place;
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 
-use super::{event, id, is_served, replicate, two_hubs, withdraw};
+use super::{event, id, is_served, replicate, two_hubs, withdraw, work};
 use crate::access::{AccessService, AccountId, DefaultPap, OutputTarget, Principal, Reader};
 use crate::error::ServiceError;
 use crate::publish::api::submit::{PublishMode, ReleaseRequest};
@@ -404,7 +404,8 @@ async fn a_remark_on_an_alert_outlives_an_update_and_ends_with_a_notice() {
     let at = &hub.services;
     let alert = async |version: u64, to: &str| {
         let alert = json!({
-            "id": list(&[1]), "version": version, "tlp": "TLP:GREEN", "kind": "incident", "severity": "high", "title": "Wiper",
+            "id": list(&[1]), "version": version, "tlp": "TLP:GREEN", "kind": "threat", "severity": "high",
+            "title": "Wiper", "aware_at": 1_795_302_750,
         });
         let query = json!({ "media_type": ALERT_MEDIA_TYPE, "to": to, "only": true, "hold_s": 0 });
         send(at, alert.to_string().into_bytes(), query).await.unwrap();
