@@ -38,8 +38,8 @@ pub fn select_output_target(export: Option<ResultExportFormat>) -> OutputTarget 
 }
 
 /// Formats a CSV row, escaping cells that a spreadsheet would run as formulas.
-pub fn format_csv_row<const N: usize>(cells: [&str; N]) -> String {
-    cells.map(quote).join(",") + "\r\n"
+pub fn format_csv_row(cells: &[&str]) -> String {
+    Vec::from_iter(cells.iter().copied().map(quote)).join(",") + "\r\n"
 }
 
 pub(crate) fn yes_or_no(flag: bool) -> &'static str {

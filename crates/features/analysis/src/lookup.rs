@@ -261,11 +261,20 @@ impl LookupTable {
 
     /// Renders the table as CSV with a header row.
     pub fn to_csv(&self) -> String {
-        let mut csv =
-            "value,kind,known,objects,more,countries,first_report,last_report,benign,imported_from,verdict,matched,blocked\r\n".to_owned();
+        self.to_csv_with([], |_| [])
+    }
+
+    /// The same with further `columns`, which `fill` gives for each row.
+    pub(crate) fn to_csv_with<const N: usize>(
+        &self,
+        columns: [&str; N],
+        fill: impl Fn(&LookupRow) -> [String; N],
+    ) -> String {
+        let own = "value,kind,known,objects,more,countries,first_report,last_report,benign,imported_from,verdict,matched,blocked";
+        let mut csv = format_csv_row(&Vec::from_iter(own.split(',').chain(columns)));
         for row in &self.values {
-            csv += &format_csv_row([
-                &row.value,
+            let cells = [
+                row.value.as_str(),
                 &row.kind,
                 yes_or_no(row.is_known()),
                 &row.objects.to_string(),
@@ -278,7 +287,8 @@ impl LookupTable {
                 row.verdict.label(),
                 row.matched.as_ref().map_or("", |matched| &matched.value),
                 row.blocking.as_ref().map_or("", |blocking| yes_or_no(blocking.blocked)),
-            ]);
+            ];
+            csv += &format_csv_row(&[&cells[..], &fill(row).each_ref().map(String::as_str)].concat());
         }
         csv
     }

@@ -118,7 +118,7 @@ impl ListedIndicator {
         let object = &self.source.1;
 
         let why_not = if decision.is_fit_for_detection() { String::new() } else { decision.to_string() };
-        format_csv_row([
+        format_csv_row(&[
             value,
             type_name,
             yes_or_no(decision.is_fit_for_detection()),

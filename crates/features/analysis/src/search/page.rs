@@ -66,7 +66,7 @@ impl SearchPage {
                 .to_owned();
 
         for ObjectSearchHit { object, snippet } in &self.hits {
-            csv += &format_csv_row([
+            csv += &format_csv_row(&[
                 &object.uuid,
                 &title_with_exercise_marker(&object.title, object.exercise),
                 &object.format,

@@ -93,7 +93,7 @@ pub(super) fn add_field_error(form: &mut FormFields, field: &str, fault: &QueryE
 pub(super) fn build_export_response<T: Serialize>(
     result: &T,
     export: ResultExportFormat,
-    to_csv: fn(&T) -> String,
+    to_csv: impl Fn(&T) -> String,
 ) -> Result<Response, PageError> {
     let (media_type, name, content) = match export {
         // The byte order mark tells spreadsheets that the text is in UTF-8.
@@ -232,8 +232,11 @@ async fn render_list(viewer: Viewer, mut form: FormFields, id: Option<String>, e
         let found = run_query(&viewer, &form, move |context, reader| look_up_values(context, reader, &request)).await?;
         found.map_err(|fault| add_field_error(&mut form, "values", &fault)).ok()
     };
+
+    let occurrences = parse_occurrences(&form, &excerpts);
     if let (Some(table), Some(export)) = (&table, parse_export_format(&form)) {
-        return build_export_response(table, export, LookupTable::to_csv);
+        let to_csv = |table: &LookupTable| if is_log { write_log_csv(table, &occurrences) } else { table.to_csv() };
+        return build_export_response(table, export, to_csv);
     }
 
     let page = ListPage {
@@ -241,10 +244,24 @@ async fn render_list(viewer: Viewer, mut form: FormFields, id: Option<String>, e
         is_cleared: viewer.account.cleared,
         id,
         results: table.as_ref().map(|table| ListResults::new(table, &form)),
-        occurrences: parse_occurrences(&form, &excerpts),
+        occurrences,
         form,
     };
     render_with_status(page.form.status(), &page)
+}
+
+/// A list's columns, then where the log has each value, and the reports on it.
+fn write_log_csv(table: &LookupTable, occurrences: &HashMap<String, Occurrences>) -> String {
+    table.to_csv_with(["lines", "first_line", "reports", "report_ids"], |row| {
+        let found = occurrences.get(&row.value);
+        let reports = Vec::from_iter(row.reports.iter().filter_map(|report| table.objects.get(&report.uuid)));
+        [
+            found.map_or_default(|found| found.lines.to_string()),
+            found.map_or_default(|found| found.first_line.to_string()),
+            Vec::from_iter(reports.iter().map(|report| report.title.as_str())).join(" | "),
+            Vec::from_iter(reports.iter().map(|report| report.uuid.as_str())).join(" "),
+        ]
+    })
 }
 
 fn parse_occurrences(form: &FormFields, excerpts: &[String]) -> HashMap<String, Occurrences> {

@@ -77,6 +77,11 @@ async fn an_uploaded_log_gives_its_hits_by_report() {
         assert!(html.contains(text), "{text}: {html}");
     }
 
+    let fields = [("values", "host3.heron-mail.org"), ("counts", "2 7"), ("extent", "Checked."), ("export", "csv")];
+    let csv = submit(&browser, &fields).await.text();
+    assert!(csv.contains(",blocked,lines,first_line,reports,report_ids\r\n"), "{csv}");
+    assert!(csv.split_once(",2,7,").is_some_and(|(_, reports)| reports.contains("wave 03")), "{csv}");
+
     assert!(upload(&browser, &browser.token, b"other.heron-mail.org").await.text().contains("No hit<"));
     assert!(upload(&browser, &browser.token, b"PK\x03\x04....").await.text().contains("not checked to its end"));
     let database = upload(&browser, &browser.token, b"SQLite format 3\0\x10other.heron-mail.org").await.text();
