@@ -180,7 +180,6 @@ export async function aPastedTextKeepsItsLabelAndItsVictims({ browser, at }) {
   assert.match(await text(page), /Pick from 2 values\s+The text is marked tlp:amber[^]*A victim/, "the values are shown first");
   await press(page, "Dry run");
   assert.match(await text(page), /goes to Estonia, marked up to TLP:AMBER[^]*will be withheld from Estonia/);
-  await page.getByText("Who gets which of its").click();
   assert.match(await page.getByRole("row", { name: /stevedore/ }).innerText(), /^(?![^]*Released)/);
   await press(page, "Discard");
   await close(page);
