@@ -284,7 +284,11 @@ impl Withdrawals {
             // A withdrawn input takes the derived object with it. The class is the kind of reason.
             if let Some(class) = self.find_input_withdrawal_class(&dependent)? {
                 self.withdraw_or_hide_dependent(&dependent, class, INPUT_WITHDRAWN)?;
-                continue;
+
+                // That class destroys nothing, so a stricter version that arrives later must still count.
+                if class != Class::Error {
+                    continue;
+                }
             }
 
             // A stricter input leads at most to a withdrawal for source protection. Skip the comparison if even

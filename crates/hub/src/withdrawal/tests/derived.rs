@@ -386,6 +386,12 @@ async fn a_restriction_that_waits_ends_derived_objects_and_an_edit_that_waits_do
         [1, 2, 3].map(|number| (is_served(&ee, number), class(&ee, number))),
         [(false, None), (false, None), (true, None)]
     );
+
+    hub.pass(600);
+    block_in_place(|| waiting::release_due(&at.publisher)).unwrap();
+    replicate(at, &ee);
+    cascade(&ee);
+    assert_eq!([21, 23].map(|number| class(&ee, number)), [Some(Class::SourceProtection), None]);
 }
 
 async fn annotate(hub: &HubServices, subject: u8) -> ObjectUuid {
