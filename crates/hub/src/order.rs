@@ -65,6 +65,9 @@ pub struct PublishParameters {
     /// The user number of the account that sends it. Once that is disabled, nothing of it leaves without a person.
     #[n(16)]
     pub account: Option<u32>,
+    /// What [`EventAmendment::has_derived_uuid`] said when the document began to wait. It has its UUID since.
+    #[cbor(n(17), skip_if = "Not::not")]
+    pub had_no_uuid: bool,
     /// How the operator's options changed the document. Stored with each release decision table instead of here.
     #[cbor(skip)]
     pub amendments: EventAmendments,
@@ -96,12 +99,21 @@ impl PublishParameters {
 
     /// The options as a review case stores them.
     pub(crate) fn without_amendments(&self) -> Self {
-        let addressing = self.addressing.clone();
-        let media_type = self.media_type.clone();
-        let derived_from = self.derived_from.clone();
-        let source = self.source.clone();
-        let followers = self.followers.clone();
-        Self { addressing, media_type, derived_from, source, followers, amendments: EventAmendments::new(), ..*self }
+        Self {
+            addressing: self.addressing.clone(),
+            media_type: self.media_type.clone(),
+            derived_from: self.derived_from.clone(),
+            source: self.source.clone(),
+            followers: self.followers.clone(),
+            had_no_uuid: self.is_for_file_without_uuid(),
+            amendments: EventAmendments::new(),
+            ..*self
+        }
+    }
+
+    /// Whether the document is a list or another file that the hub has made an object of. Such a file is one object.
+    pub(crate) fn is_for_file_without_uuid(&self) -> bool {
+        self.had_no_uuid || (self.amendments.len() == 1 && self.amendments.values().all(|only| only.has_derived_uuid))
     }
 
     pub(crate) fn extract_amendments(

@@ -269,8 +269,7 @@ impl<'a> Planner<'a> {
         };
 
         let plan = plan_for(addressing)?;
-        let amended = parameters.amendments.get(&(object.uuid, object.version));
-        if amended.is_some_and(|amended| amended.has_derived_uuid) && withholds_all_values(self.engine, &plan) {
+        if parameters.is_for_file_without_uuid() && withholds_all_values(self.engine, &plan) {
             // The rest of a list is an empty event. It goes to nobody, and the rules on its values remain the reason.
             let hubs = plan.hubs.into_iter().map(|hub| HubPlan { released: [].into(), view: None, ..hub }).collect();
             return Ok(ReleasePlan { hubs, ..plan_for(&Addressing { only: true, ..Addressing::default() })? });
@@ -443,6 +442,13 @@ fn find_obstacle_options_cannot_fix(planned: &PlannedPublish) -> Option<ReleaseO
 
     if let Some(obstacle) = planned.parsed.warnings.iter().find_map(explain_warning) {
         return Some(obstacle);
+    }
+
+    // Only a list without values is kept from a hub that may have its container.
+    let mut first_held = planned.plan.hubs.iter().filter_map(|hub| hub.held.first());
+    if let Some(rule) = first_held.find(|held| held.unit > 0).and_then(|held| held.rules.first()) {
+        let command = if planned.plan.unclear().is_empty() { WHY_NOT_COMMAND } else { "cresset review list" };
+        return Some(new_obstacle(&format!("none of its values may leave ({})", rule.words), Some(command)));
     }
 
     if let Some(explanation) = describe_blocking_rules(planned) {

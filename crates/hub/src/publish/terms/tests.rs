@@ -325,5 +325,10 @@ async fn a_list_whose_values_all_stay_is_not_released_as_an_empty_event() {
     let private = publish("10.1.2.3\n10.1.2.4\n").await;
     assert!(private.views.is_empty() && private.hubs.iter().all(|hub| hub.released.is_empty()), "{private:?}");
     assert_eq!(private.unclear.len(), 1, "{private:?}");
+    assert!(private.not_released.unwrap().reason.starts_with("none of its values may leave"));
+
+    // An answer to the review is planned with the stored options.
+    let waiting = hub.0.services.publisher.review().list_waiting().unwrap();
+    assert!(waiting[0].1.to_parameters().is_for_file_without_uuid());
     assert!(!publish("10.1.2.5\nbeacon.evil.example\n").await.views.is_empty());
 }
