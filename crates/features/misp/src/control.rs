@@ -6,7 +6,9 @@ use axum::Router;
 use cresset_api::{Operation, Routes};
 use cresset_hub::publish::response::PublishResponse;
 
-use crate::connector::{ConnectionTest, ConnectorList, ConnectorStatus, SyncDirection, SyncReport};
+use crate::connector::{
+    ConnectionTest, ConnectorList, ConnectorStatus, PullPageQuery, PulledPage, SyncDirection, SyncReport,
+};
 use crate::gateway::MispGateway;
 
 /// Response: MISP servers and feeds that this hub exchanges events with.
@@ -20,6 +22,12 @@ pub const TEST: Operation<(), ConnectionTest> = Operation::post_query("/v1/misp/
 
 /// Response: one pull, with what became of each event.
 pub(crate) const PULL: Operation<(), SyncReport> = Operation::post_query("/v1/misp/{name}/pull");
+
+/// Request: `after`, the UUID of the last event of the page before.
+/// Response: pulls the next 25 waiting events; `events`, each with its `title` and the `object` as a publish reports it;
+/// `remaining`.
+pub const PULL_PAGE: Operation<PullPageQuery, PulledPage> =
+    Operation::post_query("/v1/misp/{name}/pull-page").without_deadline();
 
 /// Response: one push, with what became of each event.
 pub(crate) const PUSH: Operation<(), SyncReport> = Operation::post_query("/v1/misp/{name}/push");
@@ -36,6 +44,7 @@ pub(crate) fn routes(misp: Arc<MispGateway>) -> Router {
         .awaiting(PULL, async |misp, call, ()| {
             Ok(misp.connectors().find(call.id())?.sync_with_retries(SyncDirection::Pull).await)
         })
+        .awaiting(PULL_PAGE, async |misp, call, query| Ok(misp.connectors().find(call.id())?.pull_page(query).await?))
         .awaiting(PUSH, async |misp, call, ()| {
             Ok(misp.connectors().find(call.id())?.sync_with_retries(SyncDirection::Push).await)
         })

@@ -8,9 +8,10 @@ use cresset_gateway::accounts::{Account, Organisation};
 use cresset_gateway::connector::{ConnectorFailure, ConnectorHandle, ConnectorSchedule, StepProgress, StepTrigger};
 use cresset_gateway::{Caller, ConnectorDirection as Flow, GatewayContext, HubInfo, TargetStatus, connector as runner};
 use cresset_hub::access::{self, OutputTarget};
-use cresset_hub::error::ServiceError;
+use cresset_hub::error::{ErrorKind, ServiceError};
 use cresset_policy::ExportSurface;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
+use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
 use cresset_tasks::JoinSetExt;
 use serde_json::Value;
@@ -22,7 +23,7 @@ use super::server::{MispServerCapabilities, MispServerClient, field_to_string, s
 use super::source::PullSource;
 use super::{
     ConnectionTest, ConnectorConfig, ConnectorError, ConnectorInfo, ConnectorStatus, EventOutcome, MispConnector,
-    MispSourceKind, Result, SyncDirection, SyncOutcome, SyncReport, SyncState, pull, push,
+    MispSourceKind, PullPageQuery, PulledPage, Result, SyncDirection, SyncOutcome, SyncReport, SyncState, pull, push,
 };
 use crate::api::ApiState;
 use crate::ids::host_organisation;
@@ -115,6 +116,16 @@ impl MispConnector {
         let events = state.take_changed_outcomes();
         let sightings = std::mem::take(&mut state.sightings);
         self.build_and_store_report(direction, events, sightings, outcome.as_ref().err())
+    }
+
+    /// Pulls a few events without their sightings and proposals, and returns what policy has decided about each.
+    pub(crate) async fn pull_page(&self, query: PullPageQuery) -> Result<PulledPage, ServiceError> {
+        let after = query.after.as_deref().map(ObjectUuid::parse_hyphenated).transpose();
+        let after = after.map_err(|_| ServiceError::usage_error("`after` must be a UUID"))?;
+
+        let mut guard = self.state.lock().await;
+        let page = pull::pull_page(self, self.get_or_load_state(&mut guard)?, after).await;
+        page.map_err(|error| ServiceError::from_diagnostic(ErrorKind::Internal, &error))
     }
 
     /// Builds the report of a run that has just ended, and keeps a copy for status queries.

@@ -40,7 +40,10 @@ pub use self::control::MispConnectorSet;
 pub use self::sync_state::{SyncEntry, SyncOutcome, SyncProgress, SyncState};
 pub use config::{ConnectorConfig, FeedConfig, MispSourceKind, ServerConfig};
 pub use error::ConnectorError;
-pub use report::{ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, SyncReport};
+pub use report::{
+    ConnectionTest, ConnectorInfo, ConnectorList, ConnectorStatus, EventOutcome, PullPageQuery, PulledEvent,
+    PulledPage, SyncReport,
+};
 
 /// Syncs with one server or feed.
 pub struct MispConnector {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use cresset_gateway::outbound::OutboundError;
 use cresset_hub::catalog::ownership::{Owner, derive_source_organisation_id};
 use cresset_hub::error::{ErrorKind, ServiceError};
-use cresset_hub::publish::response::PublishResponse;
+use cresset_hub::publish::response::{Outcome, PublishResponse, PublishedObject};
 use cresset_hub::publish::{KnownVersion, PublishError};
 use cresset_hub::withdrawal::Class;
 use cresset_interop::convert::is_converted_copy;
@@ -27,8 +27,8 @@ use super::server::{MispServerClient, RemoteIndexEntry};
 use super::source::PullSource;
 use super::sync_state::PullCursor;
 use super::{
-    ConnectorError, MispConnector, MispSourceKind, Result, SyncEntry, SyncOutcome, SyncState, error_message, missing,
-    proposals,
+    ConnectorError, MispConnector, MispSourceKind, PulledEvent, PulledPage, Result, SyncEntry, SyncOutcome, SyncState,
+    error_message, missing, proposals,
 };
 use crate::api::{collect_recipient_countries, format_withholding_reasons};
 use crate::contributions::ownership_claim;
@@ -40,6 +40,9 @@ const UNSHARED: [SyncOutcome; 5] =
 
 /// Maximum retries of a missing or invalid feed file. A web server may serve the manifest before the file is complete.
 const FEED_ATTEMPTS_MAX: u32 = 24;
+
+/// Few, because a report lists every unit for every hub.
+const PAGE_EVENTS: usize = 25;
 
 pub(super) async fn pull_from_source(connector: &MispConnector, state: &mut SyncState) -> Result<()> {
     state.is_listed = false;
@@ -64,22 +67,67 @@ async fn fetch_and_publish_waiting_events(
     state: &mut SyncState,
 ) -> Result<()> {
     let mut failures = FailureCounter::default();
-    for (event, waiting) in list_due_events(connector, state) {
-        match download_and_publish_event(connector, source, state, &event, &waiting).await {
-            Ok(outcome) => {
-                state.record_outcomes(vec![(event, build_pulled_entry(connector, &event, &waiting, outcome)?)])?;
-                failures.record_success();
-            }
-            Err(error) => {
-                // Reread the entry: the attempt may have recorded the server as the event's owner.
-                let current = state.get(&event).cloned().unwrap_or(waiting);
-                state
-                    .record_outcomes(vec![(event, current.into_failed(SyncOutcome::Waiting, error_message(&error)))])?;
-                failures.record_failure_or_abort(error)?;
-            }
-        }
+    for due in list_due_events(connector, state) {
+        pull_event(connector, source, state, due, &mut failures).await?;
     }
     Ok(())
+}
+
+/// Pulls the next few waiting events in the order of their UUIDs, and reports on each. Only the first page reads the index.
+pub(super) async fn pull_page(
+    connector: &MispConnector,
+    state: &mut SyncState,
+    after: Option<ObjectUuid>,
+) -> Result<PulledPage> {
+    connector.publisher.check_ready().map_err(ConnectorError::Paused)?;
+    let source = PullSource::with_config(&connector.config)?;
+    if after.is_none() {
+        queue_new_and_changed_events(connector, &source, state).await?;
+    }
+
+    let due = list_due_events(connector, state).into_iter();
+    let due = BTreeMap::from_iter(due.filter(|(event, _)| Some(*event) > after));
+    let mut page = PulledPage { events: Vec::new(), remaining: due.len().saturating_sub(PAGE_EVENTS) };
+    let mut failures = FailureCounter::default();
+    for due in due.into_iter().take(PAGE_EVENTS) {
+        page.events.push(pull_event(connector, &source, state, due, &mut failures).await?);
+    }
+    Ok(page)
+}
+
+/// Fetches and publishes one event, and records its outcome. Fails only if `failures` are too many.
+async fn pull_event(
+    connector: &MispConnector,
+    source: &PullSource,
+    state: &mut SyncState,
+    (event, waiting): (ObjectUuid, SyncEntry),
+    failures: &mut FailureCounter,
+) -> Result<PulledEvent> {
+    let mut report = None;
+    let (outcome, detail) = match download_and_publish_event(connector, source, state, &event, &waiting, &mut report)
+        .await
+    {
+        Ok(outcome) => {
+            state.record_outcomes(vec![(event, build_pulled_entry(connector, &event, &waiting, outcome.clone())?)])?;
+            failures.record_success();
+            outcome
+        }
+        Err(error) => {
+            // Reread the entry: the attempt may have recorded the server as the event's owner.
+            let current = state.get(&event).cloned().unwrap_or(waiting);
+            let message = error_message(&error);
+            state.record_outcomes(vec![(event, current.into_failed(SyncOutcome::Waiting, message.clone()))])?;
+            failures.record_failure_or_abort(error)?;
+            (SyncOutcome::Waiting, message)
+        }
+    };
+
+    Ok(report.unwrap_or_else(|| {
+        let refused = (outcome != SyncOutcome::Unchanged).then_some(detail);
+        let outcome = if refused.is_some() { Outcome::Refused } else { Outcome::Unchanged };
+        let object = PublishedObject { uuid: event.hyphenated(), outcome, refused, ..PublishedObject::default() };
+        PulledEvent { title: String::new(), object }
+    }))
 }
 
 /// Lists the events to fetch, in order.
@@ -243,13 +291,15 @@ type OutcomeWithReason = (SyncOutcome, String);
 
 /// Downloads one queued event from a MISP server or feed, checks it, and shares it with the other hubs. `waiting`
 /// is its entry in the queue. `Ok` has the outcome and its reason, even if the event turns out to be unusable.
-/// `Err` is a fault at the server or this hub, after which the event is retried in the next run.
+/// `Err` is a fault at the server or this hub, after which the event is retried in the next run. `report` is set if
+/// policy has decided about the event.
 async fn download_and_publish_event(
     connector: &MispConnector,
     source: &PullSource,
     state: &mut SyncState,
     event: &ObjectUuid,
     waiting: &SyncEntry,
+    report: &mut Option<PulledEvent>,
 ) -> Result<OutcomeWithReason> {
     // No download is needed if we have this version already, or somebody else owns the event.
     if let Some(resolution) = migrate_owner_and_precheck_pull(connector, event, waiting)? {
@@ -279,7 +329,7 @@ async fn download_and_publish_event(
     }
 
     // Record this source as the event's owner, and publish it.
-    claim_and_publish(connector, state, event, contribution, waiting).await
+    claim_and_publish(connector, state, event, contribution, waiting, report).await
 }
 
 /// Locks a downloaded event, records the server as its owner, and publishes it.
@@ -289,6 +339,7 @@ async fn claim_and_publish(
     event: &ObjectUuid,
     contribution: Contribution,
     waiting: &SyncEntry,
+    report: &mut Option<PulledEvent>,
 ) -> Result<OutcomeWithReason> {
     let _lock = connector.events.contributions.try_lock(*event).ok_or(ConnectorError::Changing)?;
     // An account may have submitted it during the download.
@@ -307,22 +358,25 @@ async fn claim_and_publish(
     let claim = ownership_claim(*event, derive_owner_organisation(connector), Some(contribution.version));
     connector.publisher.claim_object(&claim).map_err(|error| ConnectorError::Paused(error.message))?;
 
+    let title = contribution.title.clone();
     let document = raise_version_if_withdrawn(connector, contribution, waiting)?;
 
     // Publish without an operator's Unix user id, because a MISP server cannot give approvals.
     let published = connector.publisher.publish(None, document, connector.config.terms.clone()).await;
     let (outcome, mut detail) = match &published {
-        Ok(report) => outcome_from_report(report),
+        Ok(response) => outcome_from_report(response),
         Err(error) if error.kind == ErrorKind::Invalid => (SyncOutcome::Refused, error.problem().message),
         Err(error) => return Err(ConnectorError::Paused(error.message.clone())),
     };
 
     // Other hubs may still have an earlier version, which the operator needs to know.
+    let object = published.ok().and_then(|response| response.objects.into_iter().next());
     if outcome == SyncOutcome::Refused && waiting.is_theirs {
-        let object = published.as_ref().ok().and_then(|report| report.objects.first());
-        let earlier = object.map_or_default(|object| object.earlier.as_slice());
+        let earlier = object.as_ref().map_or_default(|object| object.earlier.as_slice());
         detail = missing::describe_earlier_versions(connector, event, earlier, &detail);
     }
+
+    *report = object.map(|object| PulledEvent { title, object });
     Ok((outcome, detail))
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use cresset_hub::publish::response::PublishedObject;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -70,6 +71,28 @@ pub struct EventOutcome {
     /// A human-readable explanation.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PullPageQuery {
+    /// The hyphenated UUID of the last event of the page before.
+    pub after: Option<String>,
+}
+
+/// A part of a pull.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PulledPage {
+    pub events: Vec<PulledEvent>,
+    /// How many events wait for later pages.
+    pub remaining: usize,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PulledEvent {
+    /// Empty if policy has not seen the event.
+    pub title: String,
+    pub object: PublishedObject,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
