@@ -295,6 +295,11 @@ impl ValidatedFiles {
         titles
     }
 
+    /// The number of objects in the valid files, plus that of the invalid files.
+    pub fn count_objects(&self) -> usize {
+        self.files.iter().map(|file| file.objects).sum::<usize>() + self.failed.len()
+    }
+
     pub fn path(&self, file: usize) -> &Path {
         self.files.get(file).map_or(Path::new(""), |document| &document.path)
     }

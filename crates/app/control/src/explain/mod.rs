@@ -53,7 +53,7 @@ pub(crate) const EXPLAIN_OBJECT: Operation<ExplainQuery, ExplainResponse> = Oper
 
 /// Request: as `GET /v1/explain`.
 /// Response: what would have to be different for that hub to get the rest.
-pub(crate) const WHY_NOT_OBJECT: Operation<ExplainQuery, ExplainResponse> = Operation::get("/v1/why-not");
+pub const WHY_NOT_OBJECT: Operation<ExplainQuery, ExplainResponse> = Operation::get("/v1/why-not");
 
 /// Request: `hub`, and `media_type`, `group`, `to`, `only` as for a publish; body: a document.
 /// Response: as `GET /v1/explain`, for the result of publishing it now; nothing is logged or stored.

@@ -14,7 +14,7 @@ use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table, files, i
 use cresset_hub::duration;
 use cresset_hub::inputs::DerivationInputs;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_hub::publish::response::{HeldObject, HoldResponse, PublishResponse, Reassessment};
+use cresset_hub::publish::response::{HeldObject, HoldResponse, PublishResponse, PublishedObject, Reassessment};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 use cresset_policy::PolicySourceText;
 use cresset_policy::plan::file::PLAN_FILE_BYTES_MAX;
@@ -190,19 +190,26 @@ fn publish_files(client: &ControlClient, arguments: &PublishArguments, output: O
         documents.hold_lists_with_unrecognised_text();
     }
 
-    let sender = BatchSender { client, arguments, documents: &documents, plan, policies, inputs, is_one_plan };
+    let query = arguments.build_query();
+    let sender = BatchSender { client, query, documents: &documents, plan, policies, inputs, is_one_plan };
     let mut report = PublishCommandReport {
         answer: PublishResponse { objects: Vec::new(), plan: None, hold: None },
         further_holds: Vec::new(),
         files: documents.failed.iter().map(FileOutcome::from_error).collect(),
         uuids_by_file: Vec::new(),
     };
-    let outcome =
-        match batches.into_iter().try_for_each(|batch| sender.send_skipping_rejected_files(batch, &mut report)) {
-            Err(error) if report.answer.objects.is_empty() => return Err(error),
-            // After a later error, still report what has already been published.
-            outcome => outcome,
-        };
+    let mut add_to_report = |batch, answer| match answer {
+        Ok(answer) => report.merge_batch_response(answer, arguments, &documents, batch),
+        Err(error) => report.files.push(FileOutcome::from_error(&error)),
+    };
+    let outcome = match batches
+        .into_iter()
+        .try_for_each(|batch| sender.send_skipping_rejected_files(batch, &mut add_to_report))
+    {
+        Err(error) if report.answer.objects.is_empty() => return Err(error),
+        // After a later error, still report what has already been published.
+        outcome => outcome,
+    };
 
     if report.files.iter().all(|file| file.error.is_none()) && documents.files.iter().all(|document| document.is_misp())
     {
@@ -216,6 +223,65 @@ fn publish_files(client: &ControlClient, arguments: &PublishArguments, output: O
     output.print(&report, |report| report.render(&documents, output));
     outcome?;
     Ok(report.choose_exit_code(arguments))
+}
+
+/// Publishes files as a script would with `cresset publish --to TO`. `take` gets each object with its title, or the error
+/// of a file.
+pub fn publish_unattended(
+    client: &ControlClient,
+    mut documents: ValidatedFiles,
+    to: Option<String>,
+    mut take: impl FnMut(Result<(String, PublishedObject), &CommandError>),
+) -> Result<(), CommandError> {
+    documents.hold_lists_with_unrecognised_text();
+    documents.failed.iter().for_each(|error| take(Err(error)));
+
+    let mut take_batch = |batch: Range<usize>, answer: Result<PublishResponse, CommandError>| match answer {
+        Ok(answer) => {
+            batch.flat_map(|file| documents.read_titles(file)).zip(answer.objects).map(Ok).for_each(&mut take)
+        }
+        Err(error) => take(Err(&error)),
+    };
+    let query = PublishQuery { to, ..PublishQuery::default() };
+    let sender = BatchSender {
+        client,
+        query,
+        documents: &documents,
+        plan: None,
+        policies: None,
+        inputs: None,
+        is_one_plan: false,
+    };
+    documents
+        .split_into_batches()
+        .into_iter()
+        .try_for_each(|batch| sender.send_skipping_rejected_files(batch, &mut take_batch))
+}
+
+impl PublishArguments {
+    /// The options that all requests share.
+    fn build_query(&self) -> PublishQuery {
+        PublishQuery {
+            group: self.group.clone(),
+            to: self.to.clone(),
+            only: self.only,
+            label: self.label.clone(),
+            distribution: self.distribution.clone(),
+            destroy_by: self.destroy_by.clone(),
+            retention: self.retention.clone(),
+            matchable: self.matchable,
+            new: self.new,
+            lane: self.lane.into(),
+            confirm_withdrawals: self.confirm_withdrawals,
+            max_drop: self.max_drop,
+            confirm_edition: self.confirm_edition,
+            replaces: self.replaces.clone(),
+            dry_run: self.dry_run,
+            hold_s: self.hold,
+            plan_out: self.plan_out.is_some(),
+            ..PublishQuery::default()
+        }
+    }
 }
 
 impl PublishCommandReport {
@@ -249,20 +315,26 @@ impl PublishCommandReport {
     }
 
     /// Merges the hub's response to one batch into the report.
-    fn merge_batch_response(&mut self, mut answer: PublishResponse, sender: &BatchSender<'_>, batch: Range<usize>) {
+    fn merge_batch_response(
+        &mut self,
+        mut answer: PublishResponse,
+        arguments: &PublishArguments,
+        documents: &ValidatedFiles,
+        batch: Range<usize>,
+    ) {
         // The response lists the objects in the order of the files.
         let mut objects = answer.objects.iter_mut();
-        for (file, document) in batch.clone().zip(sender.documents.files.get(batch).unwrap_or_default()) {
+        for (file, document) in batch.clone().zip(documents.files.get(batch).unwrap_or_default()) {
             let mut uuids = Vec::new();
             for object in objects.by_ref().take(document.objects) {
                 if let Some(command) = object.not_released.as_mut().and_then(|why| why.command.as_mut()) {
-                    *command = complete_suggested_command(command, sender.arguments, &document.path);
+                    *command = complete_suggested_command(command, arguments, &document.path);
                 }
                 object.warnings.extend(document.notes.iter().cloned());
                 uuids.push(object.uuid.clone());
             }
 
-            let layout = if sender.arguments.dry_run { document.layout.clone() } else { None };
+            let layout = if arguments.dry_run { document.layout.clone() } else { None };
             self.uuids_by_file.push((file, uuids.clone()));
             self.files.push(FileOutcome::from_success(&document.path, document.format, uuids, layout));
         }
@@ -278,7 +350,7 @@ impl PublishCommandReport {
 
 struct BatchSender<'a> {
     client: &'a ControlClient,
-    arguments: &'a PublishArguments,
+    query: PublishQuery,
     documents: &'a ValidatedFiles,
     plan: Option<Vec<u8>>,
     policies: Option<PolicySourceText>,
@@ -290,15 +362,15 @@ struct BatchSender<'a> {
 
 impl BatchSender<'_> {
     /// Sends one batch. If the hub rejects a file in it, halves the batch until that file is alone, so that the
-    /// others are published.
+    /// others are published. `take` gets the response for each part, or the error of a rejected file.
     fn send_skipping_rejected_files(
         &self,
         batch: Range<usize>,
-        report: &mut PublishCommandReport,
+        take: &mut impl FnMut(Range<usize>, Result<PublishResponse, CommandError>),
     ) -> Result<(), CommandError> {
         let is_only_file = self.documents.files.len() == 1 && self.documents.failed.is_empty();
         match self.send_batch(batch.clone()) {
-            Ok(answer) => report.merge_batch_response(answer, self, batch),
+            Ok(answer) => take(batch, Ok(answer)),
 
             // Skipping a file would not help: there is no other, or the files are not to blame.
             Err(error) if is_only_file || self.is_one_plan || !self.probe_whether_file_caused_error(&error) => {
@@ -307,12 +379,12 @@ impl BatchSender<'_> {
 
             // The rejected file is found. Report it and carry on.
             Err(error) if batch.len() == 1 => {
-                report.files.push(FileOutcome::from_error(&self.attribute_error_to_file(batch.start, error)))
+                take(batch.clone(), Err(self.attribute_error_to_file(batch.start, error)))
             }
             Err(_) => {
                 let middle = batch.start + batch.len() / 2;
-                self.send_skipping_rejected_files(batch.start..middle, report)?;
-                self.send_skipping_rejected_files(middle..batch.end, report)?;
+                self.send_skipping_rejected_files(batch.start..middle, take)?;
+                self.send_skipping_rejected_files(middle..batch.end, take)?;
             }
         }
         Ok(())
@@ -324,13 +396,9 @@ impl BatchSender<'_> {
         let query = PublishQuery {
             derived_from_bytes: inputs.as_ref().map(|inputs| inputs.len() as u64),
             media_type: self.documents.media_type(batch.start).map(String::from),
-            replaces: self.arguments.replaces.clone(),
-            dry_run: self.arguments.dry_run,
-            hold_s: self.arguments.hold,
             policy_bytes: self.policies.as_ref().map(|policies| policies.text().len() as u64),
-            plan_out: self.arguments.plan_out.is_some(),
             plan_bytes: self.plan.as_ref().map(|plan| plan.len() as u64),
-            ..self.build_query()
+            ..self.query.clone()
         };
         let front = [inputs.unwrap_or_default().into_bytes(), front.unwrap_or_default()].concat();
         let body = self.documents.append_batch(front, batch)?;
@@ -347,7 +415,7 @@ impl BatchSender<'_> {
     fn probe_whether_file_caused_error(&self, error: &CommandError) -> bool {
         let is_refusal =
             matches!(error, CommandError::Client(ClientError::Refused(refusal)) if refusal.code == ErrorCode::Refused);
-        let query = PublishQuery { dry_run: true, ..self.build_query() };
+        let query = PublishQuery { dry_run: true, replaces: None, hold_s: None, plan_out: false, ..self.query.clone() };
         is_refusal && self.client.upload(PUBLISH, &query, PROBE.to_vec()).is_ok()
     }
 
@@ -355,27 +423,6 @@ impl BatchSender<'_> {
     fn attribute_error_to_file(&self, file: usize, error: CommandError) -> CommandError {
         let CommandError::Client(ClientError::Refused(refusal)) = error else { return error };
         CommandError::Input { path: self.documents.path(file).to_owned(), cause: refusal.error, hint: refusal.hint }
-    }
-
-    /// The options that apply to any document.
-    fn build_query(&self) -> PublishQuery {
-        let arguments = self.arguments;
-        PublishQuery {
-            group: arguments.group.clone(),
-            to: arguments.to.clone(),
-            only: arguments.only,
-            label: arguments.label.clone(),
-            distribution: arguments.distribution.clone(),
-            destroy_by: arguments.destroy_by.clone(),
-            retention: arguments.retention.clone(),
-            matchable: arguments.matchable,
-            new: arguments.new,
-            lane: arguments.lane.into(),
-            confirm_withdrawals: arguments.confirm_withdrawals,
-            max_drop: arguments.max_drop,
-            confirm_edition: arguments.confirm_edition,
-            ..PublishQuery::default()
-        }
     }
 }
 
