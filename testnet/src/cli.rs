@@ -16,9 +16,10 @@ use crate::release::{self, ReleaseCommand};
 use crate::scenario::{
     attachments, clock_and_disk, dead_token, desk, diagnosis, disk_loss, early_warning, files, firewalls, first_light,
     fork, formats, health, history, large, long_chain, matching, members, national, policy, policy_examples, renewal,
-    restore, restrictions, ring, roster_split, standing, ten_years, token_faults, transfer_ring, transfers, upgrade,
-    withdrawal,
+    restore, restrictions, ring, roster_split, standing, ten_years, token_faults, transfer_ring, transfers, trial,
+    upgrade, withdrawal,
 };
+use crate::stand_ins;
 use crate::topology::{absolute_path, default_directory};
 use crate::torture::{self, Plan as TorturePlan, Torture};
 use crate::up;
@@ -71,6 +72,8 @@ enum Command {
         #[arg(last = true, required = true, value_name = "OPTIONS")]
         options: Vec<String>,
     },
+    /// Run the hubs of `cresset trial` until standard input ends, and then delete them.
+    StandIns(stand_ins::Options),
     /// Print free loopback ports, reserved against other tests on this machine.
     Ports {
         /// Number of ports.
@@ -233,6 +236,8 @@ enum Scenario {
     Firewalls,
     /// Ordinary files at two hubs: a feed directory, the operator's label, and an event that turns TLP:RED.
     Files,
+    /// `cresset trial` counts as a real publish does, only reads MISP, and leaves nothing behind.
+    Trial,
     /// A large file survives crashes of both hubs, works with curl and tus, and is unreadable after withdrawal.
     Attachments,
     /// A sample of every format and the test corpus cross two hubs; no TLP:RED part does.
@@ -278,6 +283,7 @@ fn run_subcommand(command: Command) -> Result<()> {
         Command::Status { dir } => detached::print_status(&dir),
         Command::Hub { country, action, dir } => detached::run_hub_action(&dir, &country, &action),
         Command::Roster { dir, options } => detached::issue_and_import_next_roster(&dir, &options),
+        Command::StandIns(options) => stand_ins::run_until_input_ends(&options),
         Command::Ports { count } => reserve_and_print_ports(count),
 
         // Tests and benchmarks, which set up what they need themselves.
@@ -386,6 +392,7 @@ fn run_scenario(arguments: ScenarioArgs) -> Result<()> {
         }
         Scenario::Desk => run_in_scratch_directory(dir, "desk", keep, desk::run_operator_tasks_scenario),
         Scenario::Files => run_in_scratch_directory(dir, "files", keep, files::run_file_publishing_scenario),
+        Scenario::Trial => run_in_scratch_directory(dir, "trial", keep, trial::run_trial_scenario),
         Scenario::Attachments => run_in_scratch_directory(dir, "attachments", keep, |directory| {
             attachments::run_attachment_scenario(directory, mib)
         }),

@@ -40,6 +40,7 @@ mod release;
 mod samples;
 mod scenario;
 mod skip;
+mod stand_ins;
 mod story;
 mod token;
 mod token_loss;

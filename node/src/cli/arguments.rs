@@ -18,7 +18,7 @@ use cresset_control::{
 
 use super::config::ConfigCommand;
 use super::enrol::EnrolCommand;
-use super::{backup, init, keys, migrate, recover, run};
+use super::{backup, init, keys, migrate, recover, run, trial};
 use crate::config::DEFAULT_PATH;
 use crate::telemetry::LogFormat;
 
@@ -47,6 +47,8 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// See which of your events would leave, wait or stay, with stand-in partners on this machine.
+    Trial(trial::TrialArguments),
     /// List the objects that arrived or were published, newest first.
     List(list::commands::ListArguments),
     /// Find objects by words, or by an address, network, domain, URL or hash.
@@ -323,6 +325,7 @@ const EXAMPLES: &[&[&str]] = &[
 ];
 
 const GROUPS: &[(&str, &[&str])] = &[
+    ("Try", &["trial"]),
     ("Find", &["list", "search", "lookup", "show", "object", "match", "report"]),
     ("Respond", &["inbox", "alert", "case", "sharing"]),
     ("Share", &["publish", "review", "withdraw", "subject", "policy", "transfer"]),
@@ -331,6 +334,9 @@ const GROUPS: &[(&str, &[&str])] = &[
 ];
 
 const NODE_EXAMPLES: &[&str] = &[
+    "cresset trial events/ --country AT --partners LU,DE",
+    "cresset trial --misp https://misp.cert.example --key-file misp.key --country AT --partners LU,DE",
+    "cresset trial events/ --country AT --partners LU,DE --policy sharing.toml --to LU --once",
     "cresset hub init --consortium consortium.id",
     "cresset hub enrol request --consortium consortium.id --country AT --domain hub-at.example --endpoint hub-at.example:7443 \
          --evidence act.pdf --recovery-key-out recovery.key -o hub-at.request",

@@ -30,6 +30,7 @@ use cresset_token::isolated::ServeError;
 use cresset_token::{KeyStoreError, PinError};
 use thiserror::Error;
 
+use super::trial::TrialError;
 use crate::config::ConfigError;
 use crate::features::FeatureError;
 use crate::startup::StartError;
@@ -131,6 +132,8 @@ pub(crate) enum NodeError {
     SoftwareKeysMissing,
     #[error("cannot serve metrics at {address}")]
     Metrics { address: std::net::SocketAddr, source: io::Error },
+    #[error(transparent)]
+    Trial(#[from] TrialError),
     #[error("the hub's runtime failed")]
     Runtime(#[source] io::Error),
 }
@@ -165,7 +168,7 @@ impl NodeError {
     /// layers, which is why some patterns are nested.
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
-            Self::Command(error) => error.exit_code(),
+            Self::Command(error) | Self::Trial(TrialError::Command(error)) => error.exit_code(),
             Self::Enrol(error) => enrol_exit_code(error),
 
             // The arguments or the configuration are wrong.
@@ -229,7 +232,8 @@ impl NodeError {
     /// it.
     fn hint(&self) -> Option<String> {
         let hint = match self {
-            Self::Command(error) => return error.hint(),
+            Self::Command(error) | Self::Trial(TrialError::Command(error)) => return error.hint(),
+            Self::Trial(error) => error.hint()?,
             Self::Enrol(error) => return error.hint().map(str::to_owned),
             Self::Config(ConfigError::Read { .. }) => {
                 "`cresset hub init` creates the file; use --config for another path"

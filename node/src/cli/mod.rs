@@ -18,6 +18,7 @@ mod run;
 mod signer;
 #[cfg(test)]
 mod tests;
+mod trial;
 #[cfg(test)]
 mod withdrawal_tests;
 
@@ -126,6 +127,7 @@ fn dispatch_command(command: &Command, config: &Path, output: Output) -> NodeCom
     let outcome = match command {
         // These work, at least in part, without the running hub. They already have this crate's error type.
         Command::Run(arguments) => return run::run_hub_daemon(config, load_config_for_writing(config)?, arguments),
+        Command::Trial(arguments) => return Ok(trial::run_trial(arguments, output)?),
         Command::Signer => return signer::run_signer_process(),
         Command::Doctor => return doctor::run_and_print_checks(config, output),
         Command::Hub(command) => return dispatch_hub(command, config, output),

@@ -4,7 +4,7 @@ use clap::{Arg, Command, CommandFactory};
 
 use super::arguments::{Cli, HELP};
 
-const TOP_LEVEL_MAX: usize = 30;
+const TOP_LEVEL_MAX: usize = 31;
 /// Words for which the tree has `list`, `show`, `add`, `remove`, `approve` or `reject`.
 const SYNONYMS: &[&str] = &[
     "ls", "view", "info", "create", "new", "declare", "delete", "rm", "drop", "retract", "accept", "release", "refuse",
@@ -37,7 +37,7 @@ fn every_command_has_a_group_and_an_example_that_parses() {
 }
 
 #[test]
-fn the_help_lists_at_most_30_commands() {
+fn the_help_lists_at_most_31_commands() {
     let help = program().render_help().to_string();
     let overview = help.split_once("Global options:").unwrap().0;
     let listed = overview.lines().filter(|line| line.starts_with("  ")).count();

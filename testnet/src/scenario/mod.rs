@@ -34,5 +34,6 @@ pub(crate) mod ten_years;
 pub(crate) mod token_faults;
 pub(crate) mod transfer_ring;
 pub(crate) mod transfers;
+pub(crate) mod trial;
 pub(crate) mod upgrade;
 pub(crate) mod withdrawal;
