@@ -148,14 +148,25 @@ python() { "$PYTHON" "$@"; }
 # The programs, with the answers that a person would type.
 cresset-pki() {
   case "$1 ${2:-}" in
-    "init "* | "token init") "$(programs)/cresset-pki" "$@" --so-pin-file pin --pin-file pin ;;
-    "continue "*) "$(programs)/cresset-pki" "$@" < <(yes yes) ;;
+    "init "* | "found "* | "token init") "$(programs)/cresset-pki" "$@" --so-pin-file pin --pin-file pin ;;
+    "invite "*) "$(programs)/cresset-pki" "$@" | sed -n "/^cresset1:/w $SCRATCH/${2%.example}.invitation" ;;
+    "continue "*)
+      local file
+      for file in "$SCRATCH"/*.code; do
+        if [ -f "$file" ]; then set -- "$@" --code "$(cat "$file")"; fi
+      done
+      "$(programs)/cresset-pki" "$@" < <(yes yes)
+      ;;
     "token doctor") "$(programs)/cresset-pki" "$@" --pin-file pin ;;
     "ceremony sign" | "roster sign" | "roster endorse" | "issuing certify") "$(programs)/cresset-pki" "$@" --yes ;;
     *) "$(programs)/cresset-pki" "$@" ;;
   esac
 }
 cresset() {
+  if [ "$1 ${2:-}" = "hub join" ]; then
+    start_join "${@:4}"
+    return
+  fi
   if [ "$1 ${2:-} ${3:-}" = "hub enrol request" ]; then set -- "$@" --so-pin-file pin; fi
   if [ "$1 ${2:-}" = "roster consent" ]; then second_operator "$@"; fi
   if [ "$1 ${2:-} ${3:-}" = "review plan approve" ] || [[ $* == "inbox approve --cause second-person:"* ]]; then
@@ -163,6 +174,28 @@ cresset() {
     return
   fi
   "$(programs)/cresset" --config "$home/cresset.toml" "$@"
+}
+
+prepare_applicant() { # COUNTRY: a hub before it joins, and the officers' copies of its act
+  local officer
+  cresset-pki ceremony id ../officer-1/consortium.id | sed -n 3,6p >consortium.id
+  for officer in ../officer-*/; do echo "$1 designates a hub." >"$officer/$(basename "$home").pdf"; done
+  configure_hub
+  sed -i "s/^token = .*/$(grep '^token = ' "$ROOT/deploy/config/cresset.toml")/" cresset.toml
+}
+
+start_join() { # OPTION...: `hub join` waits in the background, and its code is left where the officers' `continue` finds it
+  "$(programs)/cresset" --config "$home/cresset.toml" hub join "$(cat "$home.invitation")" "$@" --so-pin-file pin <<<yes >join.log 2>&1 &
+  echo $! >join.pid
+  eventually 60 grep -qE "^(Waiting|Next|error):" join.log
+  cat join.log
+  sed -n 's/^Your code: //p' join.log | grep . >"$home.code"
+}
+
+finish_join() {
+  rm "$home.code"
+  wait "$(cat join.pid)"
+  cat join.log
 }
 
 second_operator() { # who says the same first, and is told to wait: exit code 3

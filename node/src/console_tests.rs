@@ -210,7 +210,6 @@ async fn only_operators_act_and_auditors_see_the_log_alone() {
         "/connections",
         "/policy",
         "/sites",
-        "/proposals",
         "/transfers",
     ] {
         assert_eq!(analyst.get(path).await.status, StatusCode::OK, "{path}");

@@ -1,14 +1,18 @@
 //! `cresset-pki desk`: the routes and limits of the issuing service, from which hubs get certificates, rosters and the
-//! revocation list (`protocol-spec/05-membership.md` section 10).
+//! revocation list (`protocol-spec/05-membership.md` section 10), and at which officers exchange what is open.
 //!
 //! It speaks plain HTTP, because hubs need it most when their certificates have expired. Requests are signed with keys that the
 //! roster lists, and each side verifies the rosters and certificates that it receives.
 
+pub(crate) mod client;
+mod mailbox;
+mod parts;
 mod service;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
@@ -19,11 +23,12 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::{MethodRouter, get, post};
 use axum::serve::{Listener, ListenerExt};
 use clap::Args;
 use cresset_protocol::ids::RosterVersion;
 use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, ROSTER_FRAME_BYTES_MAX};
+use cresset_protocol::membership::proposals::MESSAGE_BYTES_MAX;
 use cresset_token::pin::CredentialSource;
 use cresset_token::{KeyStoreError, PinSource};
 use serde_json::json;
@@ -51,14 +56,20 @@ pub(crate) struct IssuingServiceArguments {
     /// Address and port to listen on.
     #[arg(long, value_name = "ADDRESS")]
     listen: SocketAddr,
-    /// Read the token's PIN from this systemd credential, instead of the configured source.
+    /// Read the token's PIN from this systemd credential, instead of the configured source [default: `pin`, if there is one].
     #[arg(long, value_name = "NAME")]
     pin_credential: Option<String>,
 }
 
 pub(crate) fn run_issuing_service(arguments: &IssuingServiceArguments) -> Result<CommandReport> {
     let read_pin = |name| PinSource::Credential(CredentialSource { name }).read("the issuing CA");
-    let pin = arguments.pin_credential.clone().map(read_pin).transpose().map_err(KeyStoreError::from)?;
+    let pin = arguments
+        .pin_credential
+        .clone()
+        .or_else(find_usual_credential)
+        .map(read_pin)
+        .transpose()
+        .map_err(KeyStoreError::from)?;
     let holder = Keyholder::open(&arguments.authority.issuing)?.with_pin(pin);
     let consortium = membership::parse_or_read_consortium_id(&arguments.chain.consortium)?;
     let rosters = RosterStore::open(&consortium, holder.directory.join(ROSTER_FILE), arguments.chain.roster.clone())?;
@@ -69,10 +80,16 @@ pub(crate) fn run_issuing_service(arguments: &IssuingServiceArguments) -> Result
     Ok(CommandReport::new(vec!["The issuing service has stopped.".to_owned()], json!({ "listen": address })))
 }
 
+fn find_usual_credential() -> Option<String> {
+    let directory = PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY")?);
+    directory.join(PIN_CREDENTIAL).exists().then(|| PIN_CREDENTIAL.to_owned())
+}
+
+const PIN_CREDENTIAL: &str = "pin";
 /// Requests that are processed at once. Others wait, because all hubs call when a roster is new.
 const WORKERS: usize = 2;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Roster uploads that are held in memory at once. One address cannot occupy all of them.
+/// Large uploads that are held in memory at once. One address cannot occupy all of them.
 const UPLOADS_MAX: usize = PER_SOURCE_MAX + 4;
 const RETRY_AFTER_SECONDS: &str = "60";
 const CBOR: &str = "application/cbor";
@@ -102,13 +119,24 @@ async fn serve(service: IssuingService, address: SocketAddr) -> io::Result<()> {
     };
     let router = Router::new()
         .route("/v1/status", get(handle_status))
-        .route("/v1/rosters", post(handle_roster_upload))
+        .route(
+            "/v1/rosters",
+            post_large(ROSTER_FRAME_BYTES_MAX, |service, file| service.accept_rosters(file).map(|()| Vec::new())),
+        )
         // A download is a POST, because the hub sends a request that identifies it.
         .route("/v1/rosters/{version}", post(handle_roster_download))
-        .route("/v1/certificate", post(handle_certificate_renewal_request))
-        .route("/v1/welcome", post(handle_welcome_bundle_request))
+        .route("/v1/certificate", post_small(IssuingService::issue_certificates))
+        .route("/v1/welcome", post_small(|service, request| service.issue_welcome_bundle(RosterVersion(0), request)))
         .route("/v1/welcome/{version}", post(handle_partial_welcome_request))
         .route("/v1/crl", get(serve_revocation_list))
+        .route("/v1/exchange", post_large(MESSAGE_BYTES_MAX, IssuingService::exchange_with_officer))
+        .route("/v1/join", post_small(|service, message| service.mailbox.join(message)))
+        .route(
+            "/v1/renewal",
+            post_small(|service, request| service.mailbox.submit_renewal(request).map(|()| Vec::new())),
+        )
+        .route("/v1/check-in", post_small(|service, request| service.mailbox.check_in(request).map(|()| Vec::new())))
+        .route("/v1/policy", post_small(|service, request| service.mailbox.encode_policy(request)))
         .with_state(server)
         .into_make_service_with_connect_info::<SocketAddr>();
 
@@ -131,12 +159,23 @@ async fn serve_revocation_list(State(server): State<Server>, client: Client) -> 
     server.run_task_and_respond(client, "application/pkix-crl", IssuingService::load_or_reissue_crl).await
 }
 
-async fn handle_roster_upload(State(server): State<Server>, client: Client, body: Body) -> Response {
-    let Ok(Ok(_upload)) = tokio::time::timeout(QUEUE_TIMEOUT, server.uploads.clone().acquire_owned()).await else {
-        return log_and_build_error_response(&PkiError::Busy, client);
-    };
-    let accept = |service: &IssuingService, file: &[u8]| service.accept_rosters(file).map(|()| Vec::new());
-    server.read_body_and_respond(client, body, ROSTER_FRAME_BYTES_MAX, accept).await
+type Task = fn(&IssuingService, &[u8]) -> Result<Vec<u8>>;
+
+/// A route whose body is one hub's request.
+fn post_small(task: Task) -> MethodRouter<Server> {
+    post(move |State(server): State<Server>, client: Client, body: Body| async move {
+        server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, task).await
+    })
+}
+
+/// A route whose body may hold rosters.
+fn post_large(bytes_max: usize, task: Task) -> MethodRouter<Server> {
+    post(move |State(server): State<Server>, client: Client, body: Body| async move {
+        let Ok(Ok(_upload)) = tokio::time::timeout(QUEUE_TIMEOUT, server.uploads.clone().acquire_owned()).await else {
+            return log_and_build_error_response(&PkiError::Busy, client);
+        };
+        server.read_body_and_respond(client, body, bytes_max, task).await
+    })
 }
 
 async fn handle_roster_download(
@@ -149,14 +188,6 @@ async fn handle_roster_download(
         service.authenticate_and_encode_rosters(RosterVersion(version), request)
     };
     server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, read).await
-}
-
-async fn handle_certificate_renewal_request(State(server): State<Server>, client: Client, body: Body) -> Response {
-    server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, IssuingService::issue_certificates).await
-}
-
-async fn handle_welcome_bundle_request(server: State<Server>, client: Client, body: Body) -> Response {
-    handle_partial_welcome_request(server, client, Path(0), body).await
 }
 
 async fn handle_partial_welcome_request(
@@ -216,6 +247,8 @@ fn log_and_build_error_response(error: &PkiError, ConnectInfo(from): Client) -> 
             (StatusCode::SERVICE_UNAVAILABLE, retry, error.to_string()).into_response()
         }
         PkiError::Renewal(_)
+        | PkiError::Invitation(_)
+        | PkiError::Refused(_)
         | PkiError::NotListed(_)
         | PkiError::Revoked(_)
         | PkiError::RosterExpired(_)

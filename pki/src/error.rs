@@ -15,6 +15,7 @@ use cresset_protocol::membership::chain::ChainError;
 use cresset_protocol::membership::contacts::ContactError;
 use cresset_protocol::membership::enrolment::EnrolmentError;
 use cresset_protocol::membership::group::GroupDocumentError;
+use cresset_protocol::membership::invitation::InvitationError;
 use cresset_protocol::membership::officer_offer::OfferError;
 use cresset_protocol::membership::proven_leaf::ProvenLeafError;
 use cresset_protocol::membership::recovery::RecoveryRequestError;
@@ -82,8 +83,17 @@ pub(crate) enum PkiError {
     UnknownDocument { path: PathBuf },
     #[error("`{value}` is not a valid {what}")]
     BadValue { what: &'static str, value: String },
-    #[error("cannot use the hub at {address}: {cause}")]
-    Hub { address: String, cause: String },
+    /// The issuing service tells the caller this reason.
+    #[error("{0}")]
+    Refused(String),
+    #[error(transparent)]
+    Invitation(#[from] InvitationError),
+    #[error("`{0}` is neither a file nor a domain with an open invitation")]
+    NoInvitation(String),
+    #[error("the code is mistyped; nothing was signed")]
+    MistypedCode(#[source] SpokenIdError),
+    #[error("the code belongs to no request that waits for you; nothing was signed")]
+    OtherCode,
     #[error("{0} is needed")]
     Needs(&'static str),
     #[error("not confirmed; nothing was signed")]
@@ -255,6 +265,7 @@ impl PkiError {
             | Self::Partners(PartnersError::Unknown(_))
             | Self::NoBackups { .. }
             | Self::NoSeat(_)
+            | Self::NoInvitation(_)
             | Self::NoSavedRoster
             | Self::NoVersion(_)
             | Self::NothingIssued(_)
@@ -264,6 +275,7 @@ impl PkiError {
 
             // The command line, or a file that the user wrote, is wrong.
             Self::ConsortiumId(_)
+            | Self::MistypedCode(_)
             | Self::Seated(_)
             | Self::GroupExists(_)
             | Self::GroupNotNew(_)
@@ -301,7 +313,6 @@ impl PkiError {
             | Self::Randomness(_)
             | Self::Busy
             | Self::Serve { .. }
-            | Self::Hub { .. }
             | Self::TooMany { .. } => FAILURE,
 
             // These only add a path to another error.
@@ -320,7 +331,7 @@ impl PkiError {
             Self::Packet(error) => error.hint(),
             Self::UnusableFile { source, .. } => return source.hint(),
 
-            // Reaching the token or a hub.
+            // Reaching the token.
             Self::Token(KeyStoreError::PinRefused) => {
                 "run the command again with the right PIN; this counted as one failed login"
             }
@@ -328,8 +339,13 @@ impl PkiError {
             Self::Token(KeyStoreError::Module { .. } | KeyStoreError::NoToken { .. }) => {
                 "`cresset-pki token doctor --module FILE --no-login` lists the module's tokens"
             }
-            Self::Hub { .. } => {
-                "ask the hub's operator for the address of its HTTPS API, its certificate (--ca) and your key"
+
+            // Invitations.
+            Self::NoInvitation(_) => "`cresset-pki status` lists what is open",
+            Self::MistypedCode(_) => "a code has 8 groups of 6 digits",
+            Self::OtherCode => {
+                "if the operator read out all 8 groups, somebody else may have used the invitation: run `cresset-pki reject DOMAIN`, \
+                 and invite again"
             }
 
             // The working directory and its files.

@@ -105,6 +105,10 @@ pub(crate) fn quote_path(path: &Path) -> String {
     format!("'{}'", text.chars().map(printable).collect::<String>().replace('\'', r"'\''"))
 }
 
+pub(crate) fn make_absolute(path: &Path) -> Result<PathBuf> {
+    std::path::absolute(path).map_err(|source| PkiError::Read { path: path.to_owned(), source })
+}
+
 pub(crate) fn parent_or_current_directory(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

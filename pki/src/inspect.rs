@@ -13,6 +13,7 @@ use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate
 use cresset_protocol::membership::contacts::SealedContactDirectory;
 use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest, roster_digest};
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
+use cresset_protocol::membership::invitation::SignedInvitation;
 use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
 use cresset_protocol::membership::recovery::RecoveryRequest;
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest, SuccessionRequest};
@@ -114,6 +115,13 @@ fn verify_against_roster_if_given(arguments: &InspectArguments, bytes: &[u8]) ->
         .unwrap_or_else(|| "well-formed; no roster check applies to this file type".to_owned()))
 }
 
+fn inspect_invitation(bytes: &[u8]) -> InspectResult {
+    let SignedInvitation { terms, signature, .. } = codec::decode(bytes, STATEMENT_BYTES_MAX)?;
+    let made = clock::format_time(terms.created);
+    let line = format!("Invitation of {} ({}) by `{}`, made {made}", terms.domain, terms.country, signature.role);
+    Ok(Some(("invitation", vec![line])))
+}
+
 fn inspect_certificate(bytes: &[u8]) -> InspectResult {
     if !bytes.starts_with(PEM_MARK) {
         return Ok(None);
@@ -182,6 +190,7 @@ fn inspect_part(path: &Path, container: &Packet, part: &PacketPart) -> InspectRe
         PartKind::POLICY => policy::inspect(bytes),
         PartKind::JOIN_REQUEST if EnrolmentRequest::from_bytes(bytes).is_ok() => inspect_enrolment(bytes),
         PartKind::JOIN_REQUEST => associate::inspect_request(bytes),
+        PartKind::INVITATION => inspect_invitation(bytes),
         PartKind::RENEWAL => inspect_renewal(bytes),
         PartKind::RECOVERY => roster::recovery::inspect_request(bytes),
         PartKind::TOKEN_CHECK => crate::token_check::inspect(bytes),

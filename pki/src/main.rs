@@ -13,8 +13,8 @@ mod clock;
 mod crl;
 mod desk;
 mod error;
+mod fetched;
 mod files;
-mod hubs;
 mod inspect;
 mod issuing;
 mod keyholder;
@@ -40,7 +40,6 @@ use ceremony::CeremonyCommand;
 use crl::CrlArguments;
 use desk::IssuingServiceArguments;
 use error::Result;
-use hubs::ConnectArguments;
 use inspect::InspectArguments;
 use issuing::{IssueArguments, IssuingCommand};
 use offer::OfficerCommand;
@@ -52,7 +51,9 @@ use roster::RosterCommand;
 use suspend::{ReinstateArguments, SuspendArguments};
 use token::TokenCommand;
 use workdir::Workdir;
+use workdir::found::FoundArguments;
 use workdir::init::InitArguments;
+use workdir::invite::InviteArguments;
 use workdir::steps::ContinueArguments;
 
 fn main() -> ExitCode {
@@ -69,8 +70,9 @@ fn main() -> ExitCode {
     let filter = tracing_subscriber::EnvFilter::new("info,cryptoki=off");
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
 
-    let refreshed = workdir.as_ref().map_or(Ok(()), |workdir| workdir.refresh_roster_if_used(&matches));
-    match refreshed.and_then(|()| dispatch_command(&cli.command, workdir.as_ref())) {
+    let workdir = workdir.map(|workdir| workdir.offline_if(cli.offline));
+    let refreshed = workdir.as_ref().map_or(Ok(None), |workdir| workdir.refresh_roster_if_used(&matches));
+    match refreshed.and_then(|as_of| Ok(dispatch_command(&cli, workdir.as_ref())?.with_as_of(as_of))) {
         Ok(report) => report.print(cli.json),
         Err(error) => {
             cresset_cli::print_error(cli.json, &error, error.hint(), error.exit_code());
@@ -82,21 +84,26 @@ fn main() -> ExitCode {
 /// Passes a subcommand of `cresset-pki`, the tool that manages a consortium's members and certificates, to the
 /// module that implements it. Returns the report to print. `workdir` is the user's working directory, if they are
 /// in one.
-fn dispatch_command(command: &Command, workdir: Option<&Workdir>) -> Result<CommandReport> {
-    match command {
+fn dispatch_command(cli: &Cli, workdir: Option<&Workdir>) -> Result<CommandReport> {
+    let require_workdir = || Workdir::find_or_fail().map(|workdir| workdir.offline_if(cli.offline));
+    match &cli.command {
         // Guided commands, which work out the next step from the working directory. The others each do one step.
         Command::Init(arguments) => workdir::init::initialise_workdir(arguments),
-        Command::Status => workdir::status::report_status_and_save_roster(),
-        Command::Continue(arguments) => workdir::steps::run_pending_steps(arguments),
-        Command::Connect(arguments) => workdir::steps::run_connect_command(arguments),
+        Command::Status => workdir::status::report_status_and_save_roster(&require_workdir()?),
+        Command::Continue(arguments) => workdir::steps::run_pending_steps(&require_workdir()?, arguments),
+        Command::Invite(arguments) => workdir::invite::invite_hub(&require_workdir()?, arguments),
 
         // Founding and admission.
+        Command::Found(arguments) => workdir::found::found_consortium(arguments),
         Command::Ceremony(command) => ceremony::run_ceremony_command(command),
         Command::Review(arguments) => request::review_request_file(arguments),
         Command::Officer(command) => offer::create_officer_offer(command),
         Command::Associate(command) => associate::run_associate_command(command),
         Command::Approve(arguments) => request::approve(arguments),
-        Command::Reject(arguments) => request::reject(arguments),
+        Command::Reject(arguments) => match workdir {
+            Some(workdir) => workdir::invite::reject_invitation_or_request(workdir, arguments),
+            None => request::reject(arguments),
+        },
 
         // Certificates.
         Command::Issue(arguments) => issuing::issue_hub_certificate(arguments),
@@ -117,7 +124,9 @@ fn dispatch_command(command: &Command, workdir: Option<&Workdir>) -> Result<Comm
         // Tools for the key device and for unknown files.
         Command::Token(TokenCommand::Init(arguments)) => token::initialise_token_and_report(arguments),
         Command::Token(TokenCommand::Doctor(arguments)) => token::diagnose_token(arguments),
-        Command::Token(TokenCommand::Check { files }) => workdir::check_token::sign_and_save_check(files),
+        Command::Token(TokenCommand::Check { files }) => {
+            workdir::check_token::sign_and_save_check(&require_workdir()?, files)
+        }
         Command::Inspect(arguments) => inspect::describe_and_verify_file(arguments),
     }
 }
@@ -126,12 +135,15 @@ fn dispatch_command(command: &Command, workdir: Option<&Workdir>) -> Result<Comm
 #[derive(Parser)]
 #[command(name = "cresset-pki", version, propagate_version = true)]
 #[command(
-    after_help = "Start with `cresset-pki init`. In that directory, commands need no --roster, --consortium or --officer."
+    after_help = "Start with `cresset-pki found` or `init`. In a working directory, commands need no --roster, --consortium or --officer."
 )]
 struct Cli {
     /// Print results and errors as JSON.
     #[arg(long, global = true)]
     json: bool,
+    /// Do not call the issuing service; use what this working directory has.
+    #[arg(long, global = true)]
+    offline: bool,
     #[command(subcommand)]
     command: Command,
 }
@@ -144,8 +156,10 @@ pub(crate) enum Command {
     Status,
     /// Run your pending tasks: found, approve, sign, issue. Asks before signing.
     Continue(ContinueArguments),
-    /// Let `status` and `continue` exchange requests and signatures through a hub, in place of files.
-    Connect(ConnectArguments),
+    /// Invite a hub to join. A quorum must still sign, each after a call to the hub's operator.
+    Invite(InviteArguments),
+    /// Found a consortium on one machine that has all tokens, and write each key holder's working directory.
+    Found(FoundArguments),
     /// Run the founding ceremony step by step, or verify it.
     #[command(subcommand)]
     Ceremony(CeremonyCommand),
@@ -159,7 +173,7 @@ pub(crate) enum Command {
     Associate(AssociateCommand),
     /// Approve a request to join.
     Approve(ApproveArguments),
-    /// Reject a request to join.
+    /// Reject a request to join, or end an invitation.
     Reject(RejectArguments),
     /// Issue a TLS certificate to a hub that is in the roster.
     Issue(IssueArguments),
@@ -171,7 +185,7 @@ pub(crate) enum Command {
     Root(RootCommand),
     /// Revoke certificates, and write the revocation list.
     Crl(CrlArguments),
-    /// Run the service at which hubs renew their certificates automatically.
+    /// Run the service at which hubs renew their certificates, and officers exchange signatures.
     Desk(IssuingServiceArguments),
     /// Propose, sign and show roster versions.
     #[command(subcommand)]
@@ -193,8 +207,8 @@ pub(crate) enum Command {
 /// The groups and examples of `--help`. The examples assume a working directory.
 const HELP: HelpLayout = HelpLayout {
     groups: &[
-        ("Every day, in your working directory", &["init", "status", "continue", "connect"]),
-        ("Found a consortium", &["token", "ceremony"]),
+        ("Every day, in your working directory", &["init", "status", "continue", "invite"]),
+        ("Found a consortium", &["found", "token", "ceremony"]),
         ("Admit members", &["review", "approve", "reject", "officer", "associate"]),
         ("Change the roster", &["roster", "policy", "suspend", "reinstate"]),
         ("Certificates", &["issue", "crl", "desk", "issuing", "root"]),
@@ -204,7 +218,8 @@ const HELP: HelpLayout = HelpLayout {
         "cresset-pki init plan.toml --role officer-1 --module /usr/lib/softhsm/libsofthsm2.so",
         "cresset-pki init --role issuing --consortium consortium.id",
         "cresset-pki status",
-        "cresset-pki connect https://hub-at.example:8443 --key-file hub.key --ca certificate.pem",
+        "cresset-pki invite hub-ee.example --country EE --evidence act-ee.pdf",
+        "cresset-pki found plan.toml --module /usr/lib/softhsm/libsofthsm2.so --out consortium",
         "cresset-pki continue officer-1.packet --evidence act-at.pdf act-ee.pdf",
         "cresset-pki token init --module /usr/lib/softhsm/libsofthsm2.so --label cresset",
         "cresset-pki token doctor --module /usr/lib/softhsm/libsofthsm2.so --label cresset",

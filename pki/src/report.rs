@@ -5,6 +5,7 @@
 use std::io::{BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 
+use cresset_protocol::ids::UnixSeconds;
 use serde_json::Value;
 
 use crate::error::{PkiError, Result};
@@ -35,10 +36,35 @@ impl CommandReport {
         Self { code, ..self }
     }
 
+    pub(crate) fn with_line(mut self, line: String) -> Self {
+        self.lines.push(line);
+        self
+    }
+
+    /// Tells scripts when the roster was last known to be the newest.
+    pub(crate) fn with_as_of(mut self, as_of: Option<UnixSeconds>) -> Self {
+        let Some(as_of) = as_of else { return self };
+        let items = match &mut self.json {
+            Value::Array(items) => items.as_mut_slice(),
+            single => std::slice::from_mut(single),
+        };
+        for fields in items.iter_mut().filter_map(Value::as_object_mut) {
+            fields.insert("as_of".to_owned(), as_of.0.into());
+        }
+        self
+    }
+
     pub(crate) fn print(&self, json: bool) -> ExitCode {
         let text = if json { format!("{:#}", self.json) } else { self.lines.join("\n") };
         cresset_cli::print_or_exit(format!("{text}\n").as_bytes());
         ExitCode::from(self.code)
+    }
+}
+
+/// Prints to stderr, except for scripts: they expect only an error there, in JSON.
+pub(crate) fn tell_person(line: &str) {
+    if !cresset_cli::has_json_flag() {
+        eprintln!("{line}");
     }
 }
 

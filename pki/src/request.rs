@@ -15,7 +15,8 @@ use cresset_protocol::membership::associate::{AssociateRequest, CheckedAssociate
 use cresset_protocol::membership::enrolment::{
     CheckedEnrolment, DESIGNATION, EnrolmentBody, EnrolmentError, EnrolmentRequest, VettingEvidence,
 };
-use cresset_protocol::membership::roster::{PqCustody, RosterBody};
+use cresset_protocol::membership::invitation::{SignedInvitation, find_named_invitation};
+use cresset_protocol::membership::roster::{HubEntry, PqCustody, RosterBody};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use cresset_protocol::{codec, domain};
 use data_encoding::HEXLOWER;
@@ -40,7 +41,7 @@ pub(crate) struct ApproveArguments {
     /// Configuration of the officer's key store.
     #[arg(long, value_name = "CONFIG")]
     officer: PathBuf,
-    /// Note for the record. If you are connected to a hub, every hub can read it.
+    /// Note for the record. Whoever gets the packet can read it.
     #[arg(long)]
     reason: Option<String>,
     /// When the hub is to be vetted again (YYYY-MM-DD) [default: in one year].
@@ -56,16 +57,16 @@ pub(crate) struct ApproveArguments {
 
 #[derive(Args)]
 pub(crate) struct RejectArguments {
-    /// Request file.
-    request: PathBuf,
+    /// Request file, or the domain of an invited hub.
+    pub(crate) request: PathBuf,
     #[command(flatten)]
     chain: ChainArguments,
     /// Configuration of the officer's key store.
     #[arg(long, value_name = "CONFIG")]
     officer: PathBuf,
-    /// Reason for the rejection. If you are connected to a hub, `continue` posts it, and every hub can read it.
+    /// Reason for the rejection. Whoever has the invitation or the packet can read it.
     #[arg(long)]
-    reason: String,
+    pub(crate) reason: String,
     /// Where to write the rejection [default: beside the request].
     #[arg(long, short, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -86,8 +87,7 @@ pub(crate) fn approve(arguments: &ApproveArguments) -> Result<CommandReport> {
 }
 
 pub(crate) fn reject(arguments: &RejectArguments) -> Result<CommandReport> {
-    let reason = Some(arguments.reason.clone());
-    let decision = OfficerDecision { verdict: ApprovalVerdict::Reject, reason, vet_again: None, evidence: Vec::new() };
+    let decision = OfficerDecision::rejection(&arguments.reason);
     sign_and_write_decision(
         &arguments.request,
         &arguments.chain,
@@ -110,6 +110,15 @@ impl OfficerDecision {
         let next_year = clock::add_days(clock::now(), VETTING_DAYS);
         Self { verdict: ApprovalVerdict::Approve, reason: None, vet_again: Some(next_year), evidence: Vec::new() }
     }
+
+    pub(crate) fn rejection(reason: &str) -> Self {
+        Self {
+            verdict: ApprovalVerdict::Reject,
+            reason: Some(reason.to_owned()),
+            vet_again: None,
+            evidence: Vec::new(),
+        }
+    }
 }
 
 /// Signs one officer's vote for or against a request to join the consortium. Officers are the people who sign the
@@ -121,13 +130,22 @@ pub(crate) fn sign_decision(
     request: &Applicant,
     decision: OfficerDecision,
 ) -> Result<(ApprovalBody, Approval)> {
-    // Use the newest roster. This fails while two conflicting versions are unresolved.
-    let roster = chain.settled()?;
-
     // Only an approval requires that the applicant could join. Any request can be rejected.
     if decision.verdict == ApprovalVerdict::Approve {
-        request.check_can_join_roster(&roster)?;
+        request.check_can_join_roster(&*chain.settled()?)?;
     }
+    sign_decision_on_digest(holder, chain, *request.digest(), decision)
+}
+
+/// Like [`sign_decision`], for the digest of a request or of an invitation.
+pub(crate) fn sign_decision_on_digest(
+    holder: &Keyholder,
+    chain: &RosterChain,
+    digest: [u8; 32],
+    decision: OfficerDecision,
+) -> Result<(ApprovalBody, Approval)> {
+    // Use the newest roster. This fails while two conflicting versions are unresolved.
+    let roster = chain.settled()?;
 
     // The roster must not be older than one that this officer has used before, and must list their keys.
     keyholder::reject_rollback_and_record_version(holder, chain)?;
@@ -137,7 +155,7 @@ pub(crate) fn sign_decision(
     let OfficerDecision { verdict, reason, vet_again, evidence } = decision;
     let body = ApprovalBody {
         consortium: roster.consortium(),
-        request: *request.digest(),
+        request: digest,
         verdict,
         reason,
         issued: clock::now(),
@@ -213,9 +231,15 @@ fn hash_evidence_argument(text: &str) -> Result<VettingEvidence> {
 
 pub(crate) fn describe_request(request: &CheckedEnrolment) -> Vec<String> {
     let body = request.body();
+
+    // An invited hub's code is part of the digest, and officers must get it from the operator.
+    let digest = match find_named_invitation(body) {
+        Some(_) => "not shown; ask the operator for the code".to_owned(),
+        None => HEXLOWER.encode(request.digest()),
+    };
     let mut lines = vec![
         format!("Enrolment request of {} ({})", body.domain, body.country),
-        format!("  digest          {}", HEXLOWER.encode(request.digest())),
+        format!("  digest          {digest}"),
         format!("  hub id          {}", body.hub),
         format!("  country         {}", country::describe_code(body.country.as_str())),
         format!("  jurisdiction    {}", country::describe_code(body.jurisdiction.as_str())),
@@ -281,6 +305,30 @@ impl Applicant {
             Self::Hub(request) => format!("{} ({})", request.body().domain, request.body().country),
             Self::Associate(request) => format!("`{}` ({})", request.request().name, request.request().role.word()),
         }
+    }
+
+    /// The domain or name under which the roster would list it.
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Self::Hub(request) => &request.body().domain,
+            Self::Associate(request) => &request.request().name,
+        }
+    }
+
+    /// The digest of the invitation that the request claims to answer.
+    pub(crate) fn invitation(&self) -> Option<[u8; 32]> {
+        let Self::Hub(request) = self else { return None };
+        find_named_invitation(request.body())
+    }
+
+    pub(crate) fn answers(&self, invitation: &SignedInvitation) -> bool {
+        matches!(self, Self::Hub(request) if invitation.is_answered_by(request.body()))
+    }
+
+    /// The entry of an invited hub. It depends on the request alone, so that each signer arrives at the same.
+    pub(crate) fn to_invited_entry(&self) -> Option<HubEntry> {
+        let Self::Hub(request) = self else { return None };
+        Some(HubEntry { vet_again: Some(clock::add_days(self.created(), VETTING_DAYS)), ..request.to_hub_entry() })
     }
 
     /// Checks that the applicant could join this roster.

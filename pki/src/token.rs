@@ -43,14 +43,14 @@ pub(crate) struct TokenInitArguments {
 }
 
 // Which empty token is initialised, and with which PINs.
-#[derive(Args)]
+#[derive(Clone, Args)]
 pub(crate) struct NewToken {
     /// Slot of the empty token [default: the first empty one].
     #[arg(long)]
     pub(crate) slot: Option<u64>,
     /// File with the token's SO PIN, which can reset the user PIN (mode 0600). Without it you are asked.
     #[arg(long, value_name = "FILE")]
-    so_pin_file: Option<PathBuf>,
+    pub(crate) so_pin_file: Option<PathBuf>,
     /// File with the token's user PIN (mode 0600). Without it you are asked.
     #[arg(long, value_name = "FILE")]
     pub(crate) pin_file: Option<PathBuf>,

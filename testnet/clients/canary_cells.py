@@ -23,7 +23,6 @@ READERS = {
     "no-assets@port.example": "--kind constituent --need-to-know",
     "no-need@shop.example": "--kind constituent",
     "inspector": "--kind auditor",
-    "officer": "--kind officer",
 }
 CONSTITUENTS = {name for name, options in READERS.items() if "constituent" in options}
 RED = {"operator", "cleared"}
@@ -31,7 +30,7 @@ OWN = RED | {"staff", "system", "misp server"}
 HOME = OWN | CONSTITUENTS | {"assistant", "chat"}
 # The named hub is Luxembourg's. It counts as another hub for what was not sent `--to LU`.
 MEMBERS = HOME | {"named hub", "other hub", "early warning"}
-# Who may get what. Auditors, officers and monitoring get no content at all.
+# Who may get what. Auditors and monitoring get no content at all.
 ALLOWED = {
     "clear": MEMBERS | {"public"},
     "exercise": MEMBERS | {"public"},

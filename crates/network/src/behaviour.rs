@@ -42,7 +42,6 @@ const ROSTER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/roster/1")
 pub(crate) const ENTRIES_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/entries/1");
 pub(crate) const ENVELOPES_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/envelopes/1");
 pub(crate) const DELIVER_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/deliver/1");
-pub(crate) const PROPOSALS_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/proposals/1");
 pub(crate) const VIEWS_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/views/1");
 pub(crate) const RECEIPTS_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/receipts/1");
 pub(crate) const ATTACHMENTS_PROTOCOL: StreamProtocol = StreamProtocol::new("/cresset/attachments/1");

@@ -23,7 +23,6 @@ mod gossip;
 mod handle;
 mod messages;
 mod peers;
-mod proposals;
 pub mod proxy;
 pub mod resolve;
 mod serve;
@@ -56,7 +55,6 @@ pub use messages::{
     Receipt, ReceiptsRequest, RequestRejection, RosterRequest, RosterResponse,
 };
 pub use peers::{DialAttempt, Peer};
-pub use proposals::ProposalHandler;
 pub use serve::{EnvelopeBytes, Serve};
 pub use views::{ViewHandler, ViewRequest};
 

@@ -401,7 +401,6 @@ pub(crate) enum RateLimitedResource {
     LogRequests,
     /// Roster requests that send or fetch something. Each may cost up to 64 hybrid signature checks.
     RosterRequests,
-    ProposalRequests,
     Streams,
     AttachmentRequests,
     /// Requests to a carrier. Each may cost another hub a handshake.
@@ -415,7 +414,6 @@ pub(crate) struct RateLimits {
     log_requests: DefaultKeyedRateLimiter<HubId>,
     roster_requests: DefaultKeyedRateLimiter<HubId>,
     circuits: DefaultKeyedRateLimiter<HubId>,
-    proposal_requests: DefaultKeyedRateLimiter<HubId>,
     streams: DefaultKeyedRateLimiter<HubId>,
     attachment_requests: DefaultKeyedRateLimiter<HubId>,
 }
@@ -432,7 +430,6 @@ impl Default for RateLimits {
             log_requests: limit(50, 200),
             roster_requests: limit(2, 60),
             circuits: limit(20, 256),
-            proposal_requests: limit(1, 30),
             streams: limit(500, 1_000),
             attachment_requests: limit(1_000, 1_000),
         }
@@ -448,7 +445,6 @@ impl RateLimits {
             RateLimitedResource::LogRequests => &self.log_requests,
             RateLimitedResource::RosterRequests => &self.roster_requests,
             RateLimitedResource::Circuits => &self.circuits,
-            RateLimitedResource::ProposalRequests => &self.proposal_requests,
             RateLimitedResource::Streams => &self.streams,
             RateLimitedResource::AttachmentRequests => &self.attachment_requests,
         };

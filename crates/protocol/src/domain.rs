@@ -56,6 +56,12 @@ domains! {
     RECOVERY = "recovery";
     /// An officer's approval of an enrolment request.
     APPROVAL = "approval";
+    /// Digest of an invitation.
+    INVITATION = "invitation";
+    /// An officer's signatures over an invitation.
+    INVITATION_SIGNATURE = "invitation-signature";
+    /// The signatures that let an officer read at the issuing service.
+    PASS = "pass";
     /// Signatures over a step of the founding ceremony.
     CEREMONY = "ceremony";
     /// Digest of a ceremony's transcript up to one of its rounds.

@@ -18,7 +18,7 @@ use cresset_control::{
 
 use super::config::ConfigCommand;
 use super::enrol::EnrolCommand;
-use super::{backup, init, keys, migrate, recover, run, trial};
+use super::{backup, init, join, keys, migrate, recover, run, trial};
 use crate::config::DEFAULT_PATH;
 use crate::telemetry::LogFormat;
 
@@ -116,7 +116,7 @@ pub(crate) enum Command {
     /// List the other hubs and their contacts; block or quarantine one.
     #[command(subcommand)]
     Peer(PeerCommand),
-    /// Import or approve a roster (the signed list of members), and follow proposals for one.
+    /// Import or approve a roster (the signed list of members).
     #[command(subcommand)]
     Roster(RosterCommand),
     /// Read, check or export the signed log of a hub.
@@ -237,7 +237,9 @@ pub(crate) enum ReferenceCommand {
 pub(crate) enum HubCommand {
     /// Create the configuration file and the data directory.
     Init(init::InitArguments),
-    /// Join a consortium.
+    /// Join a consortium with an officer's invitation, and wait until the officers have signed.
+    Join(Box<join::JoinArguments>),
+    /// Join a consortium step by step, with files.
     #[command(subcommand)]
     Enrol(EnrolCommand),
     /// Check the configuration file, and list the feeds that it can name.
@@ -280,8 +282,6 @@ pub(crate) enum PeerCommand {
 pub(crate) enum RosterCommand {
     #[command(flatten)]
     Chain(roster::RosterCommand),
-    /// Show which requests and roster proposals wait for which officers.
-    Proposals,
     /// Import a certificate revocation list.
     #[command(subcommand)]
     Crl(CrlCommand),
@@ -315,7 +315,6 @@ const EXAMPLES: &[&[&str]] = &[
     cresset_report::commands::EXAMPLES,
     cresset_matching::commands::EXAMPLES,
     cresset_notify::commands::EXAMPLES,
-    cresset_proposals::commands::EXAMPLES,
     cresset_misp::commands::EXAMPLES,
     cresset_transfer::commands::EXAMPLES,
     cresset_taxii::commands::EXAMPLES,
@@ -338,6 +337,7 @@ const NODE_EXAMPLES: &[&str] = &[
     "cresset trial --misp https://misp.cert.example --key-file misp.key --country AT --partners LU,DE",
     "cresset trial events/ --country AT --partners LU,DE --policy sharing.toml --to LU --once",
     "cresset hub init --consortium consortium.id",
+    "cresset hub join INVITATION --recovery-key-out recovery.key",
     "cresset hub enrol request --consortium consortium.id --country AT --domain hub-at.example --endpoint hub-at.example:7443 \
          --evidence act.pdf --recovery-key-out recovery.key -o hub-at.request",
     "cresset hub enrol finish hub-at.welcome",

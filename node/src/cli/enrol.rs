@@ -24,7 +24,7 @@ use cresset_protocol::ids::{ConsortiumId, Country, RosterVersion, UnixSeconds};
 use cresset_protocol::limits::ROSTER_CHAIN_BYTES_MAX;
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::membership::chain::{RosterChain, RosterFile};
-use cresset_protocol::membership::enrolment::CheckedEnrolment;
+use cresset_protocol::membership::enrolment::{CheckedEnrolment, EnrolmentRequest, VettingEvidence};
 use cresset_protocol::membership::packet::Packet;
 use cresset_protocol::membership::roster::{Endpoint, SignedRoster};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
@@ -74,33 +74,55 @@ pub(crate) struct EnrolRequestArguments {
     /// Two-letter country code of the Member State, such as AT.
     #[arg(long)]
     country: String,
-    /// Country whose law applies to relaying [default: --country].
-    #[arg(long, value_name = "COUNTRY")]
-    jurisdiction: Option<String>,
     /// DNS name of the hub.
     #[arg(long)]
     pub(crate) domain: String,
-    /// Address at which other hubs reach this one; repeatable. NETWORK defaults to `internet`.
-    #[arg(long, value_name = "HOST:PORT[@NETWORK]")]
-    endpoint: Vec<Endpoint>,
     /// The legal act that designates the hub. Only its SHA-256 digest is sent.
     #[arg(long, value_name = "FILE")]
     evidence: PathBuf,
-    /// Where to write the recovery key. Keep that file offline; the hub does not need it.
-    #[arg(long, value_name = "FILE")]
-    recovery_key_out: PathBuf,
-    /// Create a new recovery key, because that of an earlier request is lost or exposed. Only before enrolment.
-    #[arg(long)]
-    replace_recovery_key: bool,
-    /// File with the SO PIN for an empty token, which is initialised if no token has the configured label. Without it you are asked.
-    #[arg(long, value_name = "FILE")]
-    so_pin_file: Option<PathBuf>,
+    #[command(flatten)]
+    options: RequestOptions,
     /// The consortium's roster file, to check the request against it.
     #[arg(long, value_name = "FILE")]
     founding: Option<PathBuf>,
     /// Where to write the request.
     #[arg(long, short, value_name = "FILE")]
     out: PathBuf,
+}
+
+// What the operator chooses, with or without an invitation.
+#[derive(Clone, Debug, Args)]
+pub(super) struct RequestOptions {
+    /// Country whose law applies to relaying [default: the hub's].
+    #[arg(long, value_name = "COUNTRY")]
+    pub(super) jurisdiction: Option<String>,
+    /// Address at which other hubs reach this one; repeatable. NETWORK defaults to `internet`. Without it, `join` names the
+    /// hub's domain and the port of [network] listen.
+    #[arg(long, value_name = "HOST:PORT[@NETWORK]")]
+    pub(super) endpoint: Vec<Endpoint>,
+    /// Where to write the recovery key. Keep that file offline; the hub does not need it.
+    #[arg(long, value_name = "FILE")]
+    pub(super) recovery_key_out: PathBuf,
+    /// Create a new recovery key, because that of an earlier request is lost or exposed. Only before enrolment.
+    #[arg(long)]
+    pub(super) replace_recovery_key: bool,
+    /// File with the SO PIN for an empty token, which is initialised if no token has the configured label. Without it you are asked.
+    #[arg(long, value_name = "FILE")]
+    so_pin_file: Option<PathBuf>,
+}
+
+/// Who asks to join.
+pub(super) struct Applicant {
+    pub(super) country: Country,
+    pub(super) domain: String,
+    pub(super) evidence: Vec<VettingEvidence>,
+}
+
+pub(super) struct CreatedRequest {
+    pub(super) request: EnrolmentRequest,
+    checked: CheckedEnrolment,
+    /// Whether the request's recovery key is in the file of `--recovery-key-out`.
+    pub(super) is_key_in_file: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -125,73 +147,76 @@ fn create_keys_and_enrolment_request(
     arguments: &EnrolRequestArguments,
     output: Output,
 ) -> NodeCommandResult {
-    let now = system_clock()();
-
     // With `--consortium`, set up the data directory here. Otherwise `cresset hub init` must have done so.
     if let Some(text) = &arguments.consortium {
         init::create_data_dir(config, &init::parse_or_load_consortium_id(text)?)?;
     }
-    let data_dir = DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub);
-    let consortium = load_required_consortium_id(&data_dir)?;
-
-    // Validate these arguments before creating any key. The domain must be usable in the name of the hub's first log.
-    Origin::new(&arguments.domain, 1).map_err(EnrolError::from)?;
-    let jurisdiction = arguments.jurisdiction.as_ref().unwrap_or(&arguments.country);
-    let jurisdiction = parse_country(jurisdiction)?;
-    let country = parse_country(&arguments.country)?;
+    let consortium =
+        load_required_consortium_id(&DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub))?;
 
     // The request refers to the document in which the Member State designates this hub.
+    let country = parse_country(&arguments.country)?;
     let designation = build_designation_evidence(&files::read_file_or_stdin(&arguments.evidence, EVIDENCE_BYTES_MAX)?);
-    let roster = read_founding_roster(arguments, &consortium, now)?;
+    let roster = read_founding_roster(arguments, &consortium, system_clock()())?;
 
-    // Open the key device (token). `is_in_file` says whether the chosen recovery key is in the file at hand.
-    let keys = open_or_initialise_token(config, &data_dir, arguments.so_pin_file.as_deref())?;
-    let (recovery_key, is_in_file) =
-        find_or_create_recovery_key(&data_dir, &arguments.recovery_key_out, arguments.replace_recovery_key, now)?;
-
-    let domain = arguments.domain.clone();
-    let endpoints = arguments.endpoint.clone();
-    let params = EnrolmentParams { country, jurisdiction, domain, endpoints, designation, recovery_key };
-    let (request, checked) = enrol::ensure_keys_and_build_request(&data_dir, &*keys, params, now)?;
+    let applicant = Applicant { country, domain: arguments.domain.clone(), evidence: vec![designation] };
+    let created = create_request(config, applicant, &arguments.options)?;
 
     // If a member list (roster) was given and lacks this hub, check now that the request would fit into it.
     if let Some(roster) = roster
-        && roster.hub(&checked.body().hub).is_none()
+        && roster.hub(&created.checked.body().hub).is_none()
     {
-        checked.check_against(&roster).map_err(EnrolError::from)?;
+        created.checked.check_against(&roster).map_err(EnrolError::from)?;
     }
+
+    files::write(&arguments.out, &created.request.to_bytes())?;
+    Ok(output.print_success(&build_report(arguments, &created), format_request_report)?)
+}
+
+/// Creates the keys that are missing and the recovery file, and signs a request.
+pub(super) fn create_request(
+    config: &Config,
+    applicant: Applicant,
+    options: &RequestOptions,
+) -> Result<CreatedRequest, NodeError> {
+    let now = system_clock()();
+    let data_dir = DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub);
+
+    // Validate these arguments before creating any key. The domain must be usable in the name of the hub's first log.
+    let Applicant { country, domain, evidence } = applicant;
+    Origin::new(&domain, 1).map_err(EnrolError::from)?;
+    let jurisdiction = options.jurisdiction.as_deref().map_or(Ok(country), parse_country)?;
+
+    let keys = open_or_initialise_token(config, &data_dir, options.so_pin_file.as_deref())?;
+    let (recovery_key, is_key_in_file) =
+        find_or_create_recovery_key(&data_dir, &options.recovery_key_out, options.replace_recovery_key, now)?;
+
+    let endpoints = options.endpoint.clone();
+    let params = EnrolmentParams { country, jurisdiction, domain, endpoints, evidence, recovery_key };
+    let (request, checked) = enrol::ensure_keys_and_build_request(&data_dir, &*keys, params, now)?;
 
     // Add the hub's keys and identity to the recovery file. Skip this if the roster already lists the recovery key,
     // or if a repeated request keeps a key whose file is not at hand.
-    if is_in_file {
-        append_keys_to_recovery_file(&data_dir, &*keys, &arguments.recovery_key_out)?;
+    if is_key_in_file {
+        append_keys_to_recovery_file(&data_dir, &*keys, &options.recovery_key_out)?;
         data_dir.set_requested_recovery_key(&checked.body().recovery_key)?;
     }
-
-    files::write(&arguments.out, &request.to_bytes())?;
-    let report = build_report(arguments, &checked, &consortium, country, is_in_file);
-    Ok(output.print_success(&report, format_request_report)?)
+    Ok(CreatedRequest { request, checked, is_key_in_file })
 }
 
-/// Describes the request that was written. `is_in_file` says whether the recovery key is in the named file.
-fn build_report(
-    arguments: &EnrolRequestArguments,
-    checked: &CheckedEnrolment,
-    consortium: &ConsortiumId,
-    country: Country,
-    is_in_file: bool,
-) -> EnrolRequestReport {
-    let recovery_file = arguments.recovery_key_out.display().to_string();
+fn build_report(arguments: &EnrolRequestArguments, created: &CreatedRequest) -> EnrolRequestReport {
+    let checked = &created.checked;
+    let recovery_file = arguments.options.recovery_key_out.display().to_string();
     EnrolRequestReport {
         request: arguments.out.display().to_string(),
         digest: HEXLOWER.encode(checked.digest()),
         hub: checked.body().hub.to_string(),
         domain: checked.body().domain.clone(),
-        country: country.to_string(),
+        country: checked.body().country.to_string(),
         log: checked.manifest().origin.as_str().to_owned(),
         log_id: checked.log_id().to_string(),
-        consortium: consortium.to_string(),
-        recovery_key: is_in_file.then_some(recovery_file),
+        consortium: checked.body().consortium.to_string(),
+        recovery_key: created.is_key_in_file.then_some(recovery_file),
         recovery_key_fingerprint: fingerprint(&checked.body().recovery_key),
     }
 }
@@ -304,16 +329,16 @@ const STOPPED: &str = "Next: `cresset doctor`, then `systemctl enable --now cres
 pub(crate) struct EnrolFinishArguments {
     /// Packet or welcome file from the issuing CA.
     #[arg(required_unless_present = "desk")]
-    welcome: Option<PathBuf>,
+    pub(super) welcome: Option<PathBuf>,
     /// Fetch the welcome bundle from the issuing service at this address.
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "welcome")]
-    desk: Option<String>,
+    pub(super) desk: Option<String>,
 }
 
 /// Runs `cresset hub enrol finish`, the last step of joining a consortium. Installs the welcome bundle, which holds the
 /// hub's certificate and the signed member list (roster). The bundle comes from a file, or is fetched from the
 /// certificate authority's online service (the desk). Works whether or not the hub is running.
-fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> NodeCommandResult {
+pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> NodeCommandResult {
     let data_dir = DataDir::from_backend(&storage::open_for_reading(&config.hub)?, &config.hub);
     load_required_consortium_id(&data_dir)?;
 

@@ -21,6 +21,7 @@ use cresset_hub::state::escrow::EscrowError;
 use cresset_hub::supervisor::TaskEnded;
 use cresset_hub::text::escape_untrusted;
 use cresset_misp::MispOpenError;
+use cresset_protocol::membership::invitation::InvitationError;
 use cresset_protocol::membership::spoken::SpokenIdError;
 use cresset_provenance::StoreError;
 use cresset_provenance::backup::RestoreError;
@@ -101,6 +102,16 @@ pub(crate) enum NodeError {
     Languages(#[from] cresset_messages::CatalogueError),
     #[error("cannot get the welcome bundle from `{address}`")]
     Desk { address: String, source: DeskError },
+    #[error(transparent)]
+    Invitation(#[from] InvitationError),
+    #[error("the invitation is to another consortium than that of --consortium, so it may be forged")]
+    ForeignInvitation,
+    #[error("this consortium has no issuing service")]
+    NoIssuingService,
+    #[error("cannot join through `{address}`")]
+    Join { address: String, source: DeskError },
+    #[error("no officer has confirmed your code, so the roster and certificate were not installed")]
+    CodeNotConfirmed,
     #[error("cannot replace the recovery key: {0}")]
     RecoveryKeyKept(&'static str),
     #[error("no roster lists this hub yet")]
@@ -173,6 +184,8 @@ impl NodeError {
 
             // The arguments or the configuration are wrong.
             Self::Config(_) | Self::ConsortiumId { .. } | Self::NoCommand => ExitCode::Usage,
+            Self::Invitation(_) | Self::NoIssuingService | Self::CodeNotConfirmed => ExitCode::Usage,
+            Self::ForeignInvitation => ExitCode::Integrity,
             Self::RecoveryKeyKept(_) | Self::Desk { source: DeskError::Address, .. } => ExitCode::Usage,
             Self::Storage(
                 StorageError::NoDatabase
@@ -264,6 +277,14 @@ impl NodeError {
                 "try again when the officers have signed the roster and a running hub or the issuing CA has it"
             }
             Self::Desk { .. } => "check the address and [network] proxy, or ask the issuing CA for a file",
+            Self::Join { source: DeskError::Rejected { status: 403, .. }, .. } => return None,
+            Self::Join { .. } => "check [network] proxy and the firewall, and repeat the command; or add --out FILE",
+            Self::NoIssuingService => "repeat the command with --consortium ID and --out FILE, and send that file",
+            Self::ForeignInvitation => "call an officer, at a number that you knew before",
+            Self::CodeNotConfirmed => {
+                "call an officer and repeat the command; if none knows your code, the invitation is forged: start again with an empty \
+                 data directory and token"
+            }
             Self::NotEnrolled => "run `cresset hub enrol finish` first",
             Self::Root(_) => "run it as that user: `sudo -u cresset cresset ...`",
             Self::DataDir(DataDirError::OtherConsortium(_)) => {

@@ -10,6 +10,7 @@ mod export;
 mod fsck;
 mod hub_deadlines;
 mod init;
+mod join;
 mod keys;
 mod migrate;
 mod owner;
@@ -192,6 +193,7 @@ fn dispatch_hub(command: &HubCommand, config: &Path, output: Output) -> NodeComm
     let client = || new_control_client(config);
     match command {
         HubCommand::Init(arguments) => init::run_init_command(config, arguments, output),
+        HubCommand::Join(arguments) => join::join_consortium(&load_config_for_writing(config)?, arguments, output),
         HubCommand::Enrol(command) => enrol::run_enrol_command(&load_config_for_writing(config)?, command, output),
         HubCommand::Config(ConfigCommand::Check) => config::validate_and_print_config(config, output),
         HubCommand::Config(ConfigCommand::Feeds) => config::list_known_feeds(config, output),
@@ -307,7 +309,6 @@ fn dispatch_roster(client: &ControlClient, command: &RosterCommand, output: Outp
         RosterCommand::Chain(ChainCommand::Import { file }) => roster::import_officer_file(client, file, output),
         RosterCommand::Chain(ChainCommand::Consent(arguments)) => roster::consent_to_roster(client, arguments, output),
         RosterCommand::Chain(ChainCommand::Switch(arguments)) => roster::switch_chain(client, arguments, output),
-        RosterCommand::Proposals => cresset_proposals::commands::run(client, output),
         RosterCommand::Crl(CrlCommand::Import { file }) => renewal::run_crl_command(client, file, output),
     }
 }

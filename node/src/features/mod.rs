@@ -35,7 +35,6 @@ use cresset_messages::{CatalogueError, Catalogues};
 use cresset_misp::MispGateway;
 use cresset_misp::connector::ConnectorConfig;
 use cresset_notify::Notifier;
-use cresset_proposals::ProposalService;
 use cresset_provenance::StoreError;
 use cresset_report::ReportService;
 use cresset_siem::SiemGateway;
@@ -156,7 +155,6 @@ impl Features {
             feeds,
             Arc::new(ConcernService::new(&context).with_alerts(alerts.clone())),
             Arc::new(AnalysisGateway::new(&context)),
-            Arc::new(ProposalService::new(services)),
             Arc::new(AttachmentRoutes::new(&context, node.attachments.clone())),
             notifier.clone(),
             node.attachments.clone(),
@@ -207,7 +205,6 @@ impl Features {
             ConcernService::describe_api(),
             AnalysisGateway::describe_api(),
             AttachmentRoutes::build_openapi(),
-            ProposalService::describe(),
         ])
     }
 

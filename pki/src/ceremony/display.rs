@@ -41,6 +41,8 @@ pub(super) fn describe_draft(draft: &CeremonyDraft) -> Vec<String> {
 
 pub(super) fn print_draft(draft: &CeremonyDraft) {
     describe_draft(draft).iter().for_each(|line| eprintln!("{line}"));
+    eprintln!("The consortium id, for reading aloud:");
+    format_id_for_reading_aloud(&draft.consortium()).iter().for_each(|line| eprintln!("  {line}"));
 }
 
 /// Says how many stolen officers' keys a quorum withstands. Two quorums of m among n share 2m - n officers, so that many can sign

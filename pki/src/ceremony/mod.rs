@@ -14,6 +14,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use cresset_crypto::random_bytes;
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::membership::extensions::CertificateRenewal;
+use cresset_protocol::membership::roster::Endpoint;
 use cresset_protocol::membership::rules::check_body;
 use cresset_protocol::membership::spoken::spoken_groups;
 use cresset_protocol::membership::welcome::CertificateDer;
@@ -56,28 +57,74 @@ fn run_whole_ceremony(arguments: &FoundArguments) -> Result<CommandReport> {
     let officers: Vec<_> = arguments.officer.iter().map(|path| Keyholder::open(path)).collect::<Result<_, _>>()?;
     let plan = resolve_plan(arguments, &officers)?;
 
-    // Every PIN is checked before the first key is made.
-    [&root, &issuing].into_iter().chain(&officers).try_for_each(|holder| holder.get_or_open_key_store().map(drop))?;
+    log_in_all(&officers, &issuing, &root)?;
+    run_all_steps(&CeremonyDirectory::create_or_reopen(&arguments.out, plan)?, &officers, &issuing, &root)
+}
 
-    let folder = CeremonyDirectory::create_or_reopen(&arguments.out, plan)?;
-    for officer in &officers {
-        create_officer_keys(&folder, officer)?;
+/// Opens the ceremony directory at `path` for the plan in `plan_file`, and returns the officers' roles.
+pub(crate) fn begin_or_resume(plan_file: &Path, path: &Path) -> Result<Vec<String>> {
+    let plan = read_plan(plan_file)?;
+    plan.check_wire_version()?;
+    if plan.renewal.is_none() {
+        return Err(PkiError::Needs("`desk` in the plan, the issuing service's HOST:PORT or `manual`,"));
     }
-    create_issuing_key(&folder, &issuing)?;
 
-    create_root_and_draft(&folder, &root)?;
+    match open_directory_if_plan_exists(path)? {
+        Some(begun) if begun.plan == plan => Ok(plan.officers),
+        _ => Ok(CeremonyDirectory::create_or_reopen(path, plan)?.plan.officers),
+    }
+}
+
+/// Runs the steps that the ceremony at `path` still lacks.
+pub(crate) fn run_in_one_room(
+    path: &Path,
+    officers: &[Keyholder],
+    issuing: &Keyholder,
+    root: &Keyholder,
+) -> Result<(ConsortiumId, CommandReport)> {
+    let folder = CeremonyDirectory::open(path)?;
+    log_in_all(officers, issuing, root)?;
+    let report = if folder.is_finished() {
+        report_status(&folder, "All steps were done before.")
+    } else {
+        run_all_steps(&folder, officers, issuing, root)?
+    };
+    Ok((folder.load_draft()?.consortium(), report))
+}
+
+/// Checks every PIN before the first key is made.
+fn log_in_all(officers: &[Keyholder], issuing: &Keyholder, root: &Keyholder) -> Result<()> {
+    [root, issuing].into_iter().chain(officers).try_for_each(|holder| holder.get_or_open_key_store().map(drop))
+}
+
+fn run_all_steps(
+    folder: &CeremonyDirectory,
+    officers: &[Keyholder],
+    issuing: &Keyholder,
+    root: &Keyholder,
+) -> Result<CommandReport> {
+    for officer in officers {
+        create_officer_keys(folder, officer)?;
+    }
+    create_issuing_key(folder, issuing)?;
+
+    create_root_and_draft(folder, root)?;
     let draft = folder.load_draft()?;
-    for officer in &officers {
-        sign_draft_and_save_id(&folder, &draft, officer)?;
+    for officer in officers {
+        sign_draft_and_save_id(folder, &draft, officer)?;
     }
-    finish_ceremony(&folder)
+    finish_ceremony(folder)
+}
+
+fn read_plan(path: &Path) -> Result<CeremonyPlan> {
+    Ok(CeremonyPlan::parse(&String::from_utf8_lossy(&files::read(path, PLAN_BYTES_MAX)?))?)
 }
 
 /// Loads the plan file or builds a plan from the arguments, and checks that it lists exactly these officers.
 fn resolve_plan(arguments: &FoundArguments, officers: &[Keyholder]) -> Result<CeremonyPlan> {
     let mut roles = officers.iter().map(|officer| officer.role().map(str::to_owned)).collect::<Result<Vec<_>, _>>()?;
     let plan = match (&arguments.plan, &arguments.name) {
-        (Some(path), _) => CeremonyPlan::parse(&String::from_utf8_lossy(&files::read(path, PLAN_BYTES_MAX)?))?,
+        (Some(path), _) => read_plan(path)?,
         (None, name) => {
             let name = name.clone().unwrap_or_default();
             let plan_file = CeremonyPlanFile {
@@ -346,6 +393,14 @@ pub(crate) fn load_progress(path: &Path) -> Result<Option<CeremonyProgress>> {
         has_renewal: folder.plan.renewal.is_some(),
         name: folder.plan.name,
     }))
+}
+
+/// The issuing service that the plan in this folder names.
+pub(crate) fn find_planned_service(path: &Path) -> Result<Option<Endpoint>> {
+    match open_directory_if_plan_exists(path)?.and_then(|folder| folder.plan.renewal) {
+        Some(CertificateRenewal::Desk(address)) => Ok(Some(address)),
+        _ => Ok(None),
+    }
 }
 
 /// Runs all due steps of this role and describes them. Existing steps are checked against the holder's keys. The root and

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, HubId, RosterVersion, SECONDS_PER_DAY, UnixSeconds};
+use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::renewal::RenewalRequest;
 use cresset_protocol::membership::roster::SignedRoster;
 use cresset_protocol::membership::snapshot::RosterValidity;
@@ -20,7 +21,9 @@ use sha2::{Digest, Sha256};
 use x509_cert::Certificate;
 use x509_cert::der::Encode;
 
-use crate::certificate::{not_after, not_before, public_key, verify_issuer_and_validity};
+use super::mailbox::Mailbox;
+use crate::ceremony::{ISSUING_FILE, ROOT_FILE};
+use crate::certificate::{not_after, not_before, public_key, to_pem, verify_issuer_and_validity};
 use crate::error::{PkiError, Result};
 use crate::issuing::{self, CertificateApplicant, IssuingAuthority, read_issued_certificates};
 use crate::keyholder::Keyholder;
@@ -32,7 +35,8 @@ const REISSUE_SECONDS: u64 = SECONDS_PER_DAY;
 pub(super) struct IssuingService {
     holder: Keyholder,
     ceremony: PathBuf,
-    rosters: RosterStore,
+    rosters: Arc<RosterStore>,
+    pub(super) mailbox: Mailbox,
     /// Held while a certificate is issued, which writes the register and the record of the newest roster.
     issuing: Mutex<()>,
 }
@@ -41,7 +45,9 @@ impl IssuingService {
     /// Logs in to the token, and fails if it does not match the CA's certificate.
     pub(super) fn open(holder: Keyholder, ceremony: PathBuf, rosters: RosterStore) -> Result<Self> {
         holder.get_or_open_key_store()?;
-        let service = Self { holder, ceremony, rosters, issuing: Mutex::default() };
+        let rosters = Arc::new(rosters);
+        let mailbox = Mailbox::open(&holder.directory, rosters.clone());
+        let service = Self { holder, ceremony, rosters, mailbox, issuing: Mutex::default() };
         if let Some(warning) = service.refresh_and_load_authority()?.expiry_warning(clock::now()) {
             tracing::warn!("{warning}");
         }
@@ -104,6 +110,28 @@ impl IssuingService {
             clock::now(),
         )?;
         Ok(list.to_der()?)
+    }
+
+    pub(super) fn exchange_with_officer(&self, request: &[u8]) -> Result<Vec<u8>> {
+        self.mailbox.exchange(request, |chain| self.collect_certificates(chain))
+    }
+
+    /// Those of both CAs and each hub's newest, so that the officers see when they expire.
+    fn collect_certificates(&self, chain: &RosterChain) -> Result<Packet> {
+        let mut certificates = Vec::new();
+        for name in [ROOT_FILE, ISSUING_FILE] {
+            certificates.push(files::read_certificate(&self.ceremony.join(name))?);
+        }
+        for hub in chain.effective().active_hubs() {
+            certificates
+                .extend(read_issued_certificates(&self.holder.directory, &hub.id)?.into_iter().max_by_key(not_after));
+        }
+
+        let mut packet = Packet::default();
+        for certificate in certificates {
+            packet.insert(PartKind::CERTIFICATE, to_pem(&[&certificate.to_der()?])?.into_bytes());
+        }
+        Ok(packet)
     }
 
     /// Handles a hub's request for a TLS certificate, with no person involved. The request must be signed by a hub
@@ -222,12 +250,12 @@ impl RosterStore {
     }
 
     /// The newest chain.
-    fn refresh_and_get_chain(&self) -> Arc<RosterChain> {
+    pub(super) fn refresh_and_get_chain(&self) -> Arc<RosterChain> {
         self.lock_and_refresh().chain.clone()
     }
 
     /// Verifies and adds rosters, up to the first that is invalid.
-    fn verify_and_add_rosters(&self, rosters: &[SignedRoster]) -> Result<()> {
+    pub(super) fn verify_and_add_rosters(&self, rosters: &[SignedRoster]) -> Result<()> {
         let mut cache = self.lock_and_refresh();
         let outcome = cache.verify_and_extend(rosters);
         cache.save_if_changed(&self.saved_path).and(outcome)

@@ -10,7 +10,7 @@ use clap::Args;
 use cresset_federation::{Partner, PartnerLinkKind, Partners, PartnersError};
 use cresset_protocol::codec;
 use cresset_protocol::ids::{GroupId, HubId, UnixSeconds};
-use cresset_protocol::membership::extensions::{CertificateRenewal, HistoryGrant, RosterExtensions};
+use cresset_protocol::membership::extensions::{Approvers, CertificateRenewal, HistoryGrant, RosterExtensions};
 use cresset_protocol::membership::root_key::HandoverFile;
 use cresset_protocol::membership::roster::RosterBody;
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
@@ -36,6 +36,7 @@ pub(crate) struct ExtensionChanges {
     /// Replaces the root. The encoded body then pins the new one.
     pub(crate) root: Option<HandoverFile>,
     pub(crate) partners: PartnerChanges,
+    pub(crate) approvers: Approvers,
 }
 
 /// Encodes the next version of the member list (roster) into the bytes that the officers will sign. Besides `body`,
@@ -54,11 +55,12 @@ pub(crate) fn encode_next_roster(
         fields.renewal = Some(renewal.clone());
     }
 
-    // A change of root CA, and the groups whose earlier data is opened to their members, describe a single version.
+    // A change of root CA, the approvers, and the groups whose earlier data is opened to their members, describe a single version.
     // So they are always overwritten, and never inherited.
     fields.root = changes.root.as_ref().map(HandoverFile::to_handover);
     fields.root_ml_dsa = changes.root.as_ref().and_then(|handover| handover.ml_dsa_87.clone());
     fields.history_groups.clone_from(&changes.history_groups);
+    fields.approvers.clone_from(&changes.approvers);
 
     // Drop the grants of former members. Record how far back the hubs that join in this version may be given earlier data.
     fields.history.retain(|grant| body.hubs.iter().any(|hub| hub.id == grant.hub && hub.status.in_standing()));
@@ -99,6 +101,13 @@ pub(super) fn diff_extensions(old: &RosterExtensions, new: &RosterExtensions, bo
         lines.push(format!(
             "+ history of sharing group {id}: its members get its objects since its `history from` date"
         ));
+    }
+
+    // An author with release 0.5.0 repeats the approvers of the version before.
+    for (name, roles) in new.approvers.iter().filter(|entry| !old.approvers.contains(entry)) {
+        let roles = Vec::from_iter(roles.iter().map(String::as_str)).join(", ");
+        let approvers = if roles.is_empty() { "the signers of this version" } else { &roles };
+        lines.push(format!("  {} approved by {approvers}", name.escape_debug()));
     }
 
     // First what only the old version has, then what only the new one has.

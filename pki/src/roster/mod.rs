@@ -15,7 +15,7 @@ use clap::Subcommand;
 use crate::error::Result;
 use crate::report::CommandReport;
 
-pub(crate) use self::next::{LIFE_DAYS, draft_next_version, encrypt_groups};
+pub(crate) use self::next::{LIFE_DAYS, apply_departure, draft_next_version, encrypt_groups, is_departure};
 pub(crate) use self::show::{SuspendedHubs, current_roster_to_json, describe_current_roster};
 pub(crate) use changes::describe_officer_keys;
 pub(crate) use sign::check_and_print_proposal;

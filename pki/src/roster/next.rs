@@ -13,7 +13,7 @@ use cresset_protocol::log::manifest::EndReason;
 use cresset_protocol::log::proof_file::ProofFile;
 use cresset_protocol::membership::approval::Approval;
 use cresset_protocol::membership::digest::roster_digest;
-use cresset_protocol::membership::extensions::CertificateRenewal;
+use cresset_protocol::membership::extensions::{Approvers, CertificateRenewal};
 use cresset_protocol::membership::officer_offer::OfficerOffer;
 use cresset_protocol::membership::packet::PartKind;
 use cresset_protocol::membership::proven_leaf::{Departure, PROVEN_LEAF_BYTES_MAX, ProvenLeafError};
@@ -56,6 +56,7 @@ pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandRe
     let previous = chain.effective();
     let mut body = draft_next_version(&chain, arguments.days);
     let now = body.issued;
+    let approvers = admit_applicants(&previous, &mut body, arguments)?;
     let notes = apply_options_to_roster_draft(&chain, &mut body, arguments)?;
 
     // Sharing groups come last, because they are encrypted to the final hubs and officers. Reading the old groups
@@ -69,7 +70,7 @@ pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandRe
     body.drop_spent_keys(previous.body());
 
     // Encode the draft, and list its changes as the signers will see them.
-    let bytes = encode_roster_from_options(&chain, &body, arguments, history_groups)?;
+    let bytes = encode_roster_from_options(&chain, &body, arguments, history_groups, approvers)?;
     let mut changes = changes::list_proposed_changes(&chain, &body, &bytes);
     changes.extend(notes);
 
@@ -80,7 +81,7 @@ pub(super) fn propose_next_roster(arguments: &NextArguments) -> Result<CommandRe
 
     // Check that the draft is a valid successor before anybody is asked to sign it.
     chain.check_unsigned(&bytes, now)?;
-    recovery::fetch_and_print_last_signatures(&chain, &body)?;
+    recovery::print_last_signatures(&chain, &body);
     files::write(&arguments.out, &bytes)?;
     Ok(report_proposal(&chain, &body, &bytes, &changes, &arguments.out))
 }
@@ -94,11 +95,12 @@ fn apply_options_to_roster_draft(
 ) -> Result<Vec<String>> {
     let previous = chain.effective();
 
-    // First the requests of others: to join, to start a new log, to leave, or to change keys.
+    // First the requests of members: to start a new log, to leave, or to change keys.
     // They are verified against the existing rosters, since the draft has no authority yet.
-    admit_applicants(&previous, body, arguments)?;
     let mut notes = add_log_generations(&previous, body, arguments)?;
-    notes.extend(record_departures(&previous, body, arguments)?);
+    for path in &arguments.left {
+        notes.push(apply_departure(path, &previous, body)?);
+    }
     apply_key_renewals(chain, body, arguments)?;
     apply_recoveries(chain, body, arguments)?;
 
@@ -163,6 +165,7 @@ fn encode_roster_from_options(
     body: &RosterBody,
     arguments: &NextArguments,
     history_groups: BTreeSet<GroupId>,
+    approvers: Approvers,
 ) -> Result<Vec<u8>> {
     let history_from = parse_history_date(&arguments.groups.history_from, body.issued)?;
     if history_from.is_some() && find_new_hubs(&chain.effective(), body).is_empty() {
@@ -175,6 +178,7 @@ fn encode_roster_from_options(
         history_groups,
         root,
         partners: arguments.partners.clone(),
+        approvers,
     };
     encode_next_roster(chain, body, &changes)
 }
@@ -191,16 +195,20 @@ fn parse_history_date(values: &[String], now: UnixSeconds) -> Result<Option<Unix
 }
 
 /// Adds each applicant of `--request` to the roster, if `--approval` holds a quorum of approvals for it.
-fn admit_applicants(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<()> {
+fn admit_applicants(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Approvers> {
     let (from_files, from_packets) = read_decisions(&arguments.approval)?;
     let now = clock::now();
 
+    let mut approvers = Approvers::new();
     let mut used_files = 0;
     for path in &arguments.request {
         let applicant = Applicant::load(path, &prev.consortium())?;
         let mut approvals = verify_and_select_decisions(&from_files, &applicant, prev, now)?;
         used_files += approvals.len();
         approvals.extend(verify_and_select_decisions(&from_packets, &applicant, prev, now)?);
+
+        let roles = approvals.iter().map(|approval| Ok(approval.verify(prev, now, &Verifier)?.role));
+        approvers.push((applicant.name().to_owned(), roles.collect::<Result<_>>()?));
         applicant.admit_if_quorum_approved(&approvals, prev, body, now)?;
     }
 
@@ -209,7 +217,7 @@ fn admit_applicants(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &Ne
         return Err(PkiError::Needs("the request that each approval refers to"));
     }
     body.hubs.sort_by_key(|hub| hub.id);
-    Ok(())
+    Ok(approvers)
 }
 
 /// Returns the unverified decisions of single files, and those that only packets have.
@@ -280,19 +288,21 @@ const fn describe_end_reason(reason: EndReason) -> &'static str {
     }
 }
 
-/// Records hubs' departures, and returns what each declares about the data that it held.
-fn record_departures(prev: &VerifiedRoster, body: &mut RosterBody, arguments: &NextArguments) -> Result<Vec<String>> {
-    let mut notes = Vec::new();
-    for path in &arguments.left {
-        let departure: Departure = files::read_cbor(path, PROVEN_LEAF_BYTES_MAX)?;
-        let checked = departure.departs(prev, &Verifier)?;
-        let end = compute_key_period_end(body.issued, parse_checkpoint_time(&departure)?)?;
-        for hub in body.hubs.iter_mut().filter(|hub| hub.id == checked.hub) {
-            checked.apply(hub, end);
-            notes.push(format!("! {} has left and says: {}", hub.domain, describe_destruction(checked.destruction)));
-        }
-    }
-    Ok(notes)
+/// Records a hub's departure, and returns what it declares about the data that it held.
+pub(crate) fn apply_departure(path: &Path, prev: &VerifiedRoster, body: &mut RosterBody) -> Result<String> {
+    let departure: Departure = files::read_cbor(path, PROVEN_LEAF_BYTES_MAX)?;
+    let checked = departure.departs(prev, &Verifier)?;
+    let end = compute_key_period_end(body.issued, parse_checkpoint_time(&departure)?)?;
+
+    let hub = body.hubs.iter_mut().find(|hub| hub.id == checked.hub);
+    let hub = hub.ok_or_else(|| PkiError::NotListed(checked.hub.to_string()))?;
+    checked.apply(hub, end);
+    Ok(format!("! {} has left and says: {}", hub.domain, describe_destruction(checked.destruction)))
+}
+
+/// Whether the file has the form of a departure. A pipe is left unread.
+pub(crate) fn is_departure(path: &Path) -> bool {
+    path.is_file() && files::read_cbor::<Departure>(path, PROVEN_LEAF_BYTES_MAX).is_ok()
 }
 
 fn parse_checkpoint_time(departure: &Departure) -> Result<UnixSeconds, ProvenLeafError> {

@@ -12,11 +12,12 @@ use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 use data_encoding::HEXLOWER;
 
+use crate::clock;
 use crate::error::{PkiError, Result};
+use crate::fetched::Fetched;
 use crate::report::InspectResult;
-use crate::{clock, hubs};
 
-/// A working hub signs in every slot of ten minutes, so one that has missed three has stopped.
+/// A working hub signs a call to the issuing service every minute. This leaves room for an outage.
 const SILENCE_SECONDS_MIN: u64 = 30 * 60;
 
 /// Checks that a request can go into the next version.
@@ -111,32 +112,27 @@ pub(super) fn check_takeover_digests(given: &[String], previous: &VerifiedRoster
     Ok(())
 }
 
-/// Asks the connected hubs whether those that `body` takes over still sign, and prints the result.
-pub(super) fn fetch_and_print_last_signatures(chain: &RosterChain, body: &RosterBody) -> Result<()> {
-    let previous = chain.effective();
-    let takeovers = list_takeovers(&previous, body);
-    if takeovers.is_empty() {
-        return Ok(());
-    }
+/// Prints whether the hubs that `body` takes over still sign, as far as the issuing service has just said.
+pub(super) fn print_last_signatures(chain: &RosterChain, body: &RosterBody) {
+    let fetched = Fetched::load().filter(|fetched| clock::now().0.saturating_sub(fetched.at.0) < SILENCE_SECONDS_MIN);
+    let times = fetched.map_or_default(|fetched| fetched.last_calls);
 
-    let times = hubs::fetch_checkpoint_times(chain)?;
-    for (old, _) in takeovers {
+    for (old, _) in list_takeovers(&chain.effective(), body) {
         let last_signed = times.iter().filter(|(hub, _)| *hub == old.id).map(|(_, time)| *time).max();
         eprintln!("  {}", describe_last_signature(&old.domain, last_signed, body.issued));
     }
-    Ok(())
 }
 
 fn describe_last_signature(domain: &str, last_signed: Option<UnixSeconds>, proposed: UnixSeconds) -> String {
     let Some(last_signed) = last_signed else {
         return format!(
-            "warning: no hub has told you whether {domain} still signs: ask another member's operator for its HEAD time in `cresset peer list`"
+            "warning: you have no word on whether {domain} still signs: ask another member's operator for its HEAD time in `cresset peer list`"
         );
     };
 
     let time = clock::format_time(last_signed);
     if last_signed.0.saturating_add(SILENCE_SECONDS_MIN) < proposed.0 {
-        return format!("note: the last signature of {domain} that your hub knows is of {time}");
+        return format!("note: the last signature of {domain} that the issuing service knows is of {time}");
     }
     format!(
         "warning: {domain} STILL SIGNED at {time}. Unless it lost its token after that, the request is forged or the token is stolen"

@@ -99,7 +99,7 @@ pub(crate) fn check_and_print_proposal(
     }
 
     warn_of_passed_changeover(&prev, &body);
-    recovery::fetch_and_print_last_signatures(chain, &body)?;
+    recovery::print_last_signatures(chain, &body);
 
     Ok(ReviewedProposal { body, digest, changes, groups })
 }

@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 use x509_cert::der::Encode;
 
-use super::inbox::Inbox;
 use super::token_checks::compute_next_check;
-use super::{HOLDER_FILE, Workdir, steps};
+use super::{HOLDER_FILE, Workdir};
 use crate::ceremony::{ISSUING, ROOT};
 use crate::error::{PacketError, PkiError, Result};
 use crate::keyholder::Keyholder;
@@ -16,14 +15,13 @@ use crate::token_check::TokenCheck;
 use crate::{clock, files, keyholder};
 
 /// Succeeds only if the signature verifies under the keys that the newest known roster has for the holder.
-pub(crate) fn sign_and_save_check(packets: &[PathBuf]) -> Result<CommandReport> {
-    let workdir = Workdir::find_or_fail()?;
+pub(crate) fn sign_and_save_check(workdir: &Workdir, packets: &[PathBuf]) -> Result<CommandReport> {
     let role = workdir.role.as_str();
     if role == ISSUING {
         return Err(PkiError::Needs("the working directory of an officer or of the root"));
     }
 
-    let input = steps::fetch_and_verify(&workdir, Inbox::read(&workdir, packets)?, None)?;
+    let input = workdir.fetch_and_verify(packets, None)?;
     input.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
     let mut state = input.state.ok_or(PacketError::NoRoster)?;
     let roster = state.roster();
@@ -48,12 +46,13 @@ pub(crate) fn sign_and_save_check(packets: &[PathBuf]) -> Result<CommandReport> 
 
     let due = compute_next_check(check.time);
     state.token_checks.insert_verified(check);
-    state.save(&workdir)?;
+    state.save(workdir)?;
 
     let packet = workdir.packet_path();
     let lines = vec![
         format!("The token of `{role}` works. Check it again by {}.", clock::format_date(due)),
         format!("Next: give {} to the officers: `cresset-pki continue PACKET`", files::quote_path(&packet)),
     ];
-    Ok(CommandReport::new(lines, json!({ "role": role, "next_check": due.0, "packet": packet })))
+    Ok(CommandReport::new(lines, json!({ "role": role, "next_check": due.0, "packet": packet }))
+        .with_as_of(input.as_of))
 }

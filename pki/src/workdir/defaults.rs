@@ -4,12 +4,15 @@ use std::path::Path;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::packet::Packet;
 
-use super::{HOLDER_FILE, Workdir, steps};
+use super::{HOLDER_FILE, Workdir};
 use crate::ceremony::{ID_FILE, ISSUING, ROOT, ROSTER_FILE};
 use crate::error::{PkiError, Result};
 use crate::keyholder::SigningJournal;
+use crate::report;
 
 /// Commands that get no defaults: their options select the key holder, or they must work even if the saved roster is damaged.
 const WITHOUT_DEFAULTS: [&str; 5] = ["init", "continue", "inspect", "ceremony found", "ceremony keys"];
@@ -25,8 +28,8 @@ impl Workdir {
         program.mut_subcommands(|command| self.apply_defaults(command.get_name().to_owned(), command, has_consortium))
     }
 
-    /// Updates the saved roster if the command is about to use it, and fails if that roster cannot serve the command.
-    pub(crate) fn refresh_roster_if_used(&self, program: &ArgMatches) -> Result<()> {
+    /// Fetches if the command is about to use the saved roster, and returns how recent that is. Fails if it cannot serve the command.
+    pub(crate) fn refresh_roster_if_used(&self, program: &ArgMatches) -> Result<Option<UnixSeconds>> {
         let mut matches = program;
         let mut is_draft = false;
         while let Some((name, inner)) = matches.subcommand() {
@@ -36,16 +39,19 @@ impl Workdir {
 
         let has_roster = matches.try_contains_id("roster").unwrap_or(false);
         if !has_roster || matches.value_source("roster") != Some(ValueSource::DefaultValue) {
-            return Ok(());
+            return Ok(None);
         }
-        let Some(id) = super::load_consortium_id()? else { return Ok(()) };
+        let Some(id) = super::load_consortium_id()? else { return Ok(None) };
 
-        if is_draft {
-            steps::fetch_and_save_roster(self)?;
-        }
+        let contact = self.exchange_with_service(&Packet::default())?;
+        contact.warnings.iter().for_each(|warning| report::tell_person(&format!("warning: {warning}")));
         let chain = self.load_stored_chain(&id)?.ok_or(PkiError::NoSavedRoster)?;
         super::save_chain(&chain)?;
-        if is_draft { check_next_version_is_unsigned(&chain) } else { Ok(()) }
+
+        if is_draft {
+            check_next_version_is_unsigned(&chain)?;
+        }
+        Ok(self.print_age(&chain, &contact))
     }
 
     fn apply_defaults(&self, path: String, command: Command, has_consortium: bool) -> Command {

@@ -1,4 +1,5 @@
-//! Collects a key holder's unverified input: the files named on the command line, and those in the exchange folder.
+//! Collects a key holder's unverified input: the files named on the command line, those in the exchange folder, and what was
+//! last fetched.
 
 use std::path::{Path, PathBuf};
 
@@ -12,6 +13,7 @@ use super::Workdir;
 use crate::ceremony::FoundingParts;
 use crate::certificate::parse_requested_key;
 use crate::error::{PacketError, PkiError, Result};
+use crate::fetched::{FETCHED_FILE, Fetched};
 use crate::files;
 use crate::root::{parse_handover, parse_offer};
 
@@ -38,8 +40,7 @@ pub(super) struct Source {
 pub(super) enum Origin {
     Argument,
     Folder,
-    /// Fetched from the hub whose address is the source's path.
-    Hub,
+    Service,
 }
 
 impl Inbox {
@@ -51,6 +52,17 @@ impl Inbox {
 
         // The first copy of a request counts, and commands such as `reject` need it as a single file.
         inbox.sources.sort_by_key(|source| !source.is_single_file);
+
+        if let Some(Fetched { parts: packet, .. }) = Fetched::load() {
+            let path = FETCHED_FILE.into();
+            inbox.sources.push(Source {
+                path,
+                origin: Origin::Service,
+                packet,
+                is_single_file: false,
+                is_outdated: false,
+            });
+        }
 
         for path in arguments {
             let source = Source::parse(path, files::read(path, PACKET_FILE_BYTES_MAX)?, Origin::Argument);

@@ -23,6 +23,7 @@ use crate::{files, offer, roster};
 
 /// Wrapped ML-DSA keys, for a token that has no ML-DSA.
 const SOFTWARE_KEYS: &str = "software-keys";
+pub(super) const EXCHANGE: &str = "exchange";
 
 #[derive(Args)]
 pub(crate) struct InitArguments {
@@ -32,22 +33,13 @@ pub(crate) struct InitArguments {
     /// Your role: an officer's role such as `officer-1`, or `issuing`, or `root`.
     #[arg(long)]
     role: String,
-    /// Absolute path of the token's PKCS#11 module. Not needed if holder.toml exists.
-    #[arg(long, value_name = "FILE", conflicts_with = "key_files")]
-    module: Option<PathBuf>,
+    #[command(flatten)]
+    keys: KeyStoreArguments,
     /// Label of the token; an empty token is initialised if none has it [default: the role].
     #[arg(long, requires = "module")]
     label: Option<String>,
-    #[command(flatten)]
-    new: NewToken,
-    /// Device profile: a name, or the absolute path of a file.
-    #[arg(long, requires = "module")]
-    profile: Option<String>,
-    /// Keep the keys in files instead of on a token. For trials only.
-    #[arg(long)]
-    key_files: bool,
     /// Directory for the files that you exchange with other key holders.
-    #[arg(long, value_name = "DIRECTORY", default_value = "exchange")]
+    #[arg(long, value_name = "DIRECTORY", default_value = EXCHANGE)]
     exchange: PathBuf,
     /// Id of a consortium that exists, as an officer told it to you: hexadecimal, digits, or a file.
     #[arg(long, value_name = "ID")]
@@ -57,13 +49,44 @@ pub(crate) struct InitArguments {
     desk: Option<CertificateRenewal>,
 }
 
+// Where a key holder's keys go.
+#[derive(Clone, Args)]
+pub(super) struct KeyStoreArguments {
+    /// Absolute path of the token's PKCS#11 module. Not needed if holder.toml exists.
+    #[arg(long, value_name = "FILE", conflicts_with = "key_files")]
+    module: Option<PathBuf>,
+    /// The token's label, if it is not the role.
+    #[arg(skip)]
+    label: Option<String>,
+    #[command(flatten)]
+    new: NewToken,
+    /// Device profile: a name, or the absolute path of a file.
+    #[arg(long, requires = "module")]
+    profile: Option<String>,
+    /// Keep the keys in files instead of on a token. For trials only.
+    #[arg(long)]
+    key_files: bool,
+}
+
+impl KeyStoreArguments {
+    pub(super) fn with_absolute_paths(&self) -> Result<Self> {
+        let mut keys = self.clone();
+        for path in [&mut keys.new.pin_file, &mut keys.new.so_pin_file].into_iter().flatten() {
+            *path = files::make_absolute(path)?;
+        }
+        Ok(keys)
+    }
+}
+
 /// Runs `cresset-pki init`, which sets up the current directory for one key holder of a consortium: an officer, who
 /// signs member lists, or the holder of the root or issuing CA. Prepares their key store, and takes the first step
 /// of that role, either in founding a consortium or in joining an existing one.
 pub(crate) fn initialise_workdir(arguments: &InitArguments) -> Result<CommandReport> {
     check_role(&arguments.role)?;
-    let workdir = Workdir { role: arguments.role.clone(), exchange: arguments.exchange.clone() };
-    let config = build_holder_config(arguments, &workdir)?;
+    let settings = Workdir::find()?.unwrap_or_default();
+    let workdir = Workdir { role: arguments.role.clone(), exchange: arguments.exchange.clone(), ..settings };
+    let keys = KeyStoreArguments { label: arguments.label.clone(), ..arguments.keys.clone() };
+    let config = build_holder_config(&keys, &workdir)?;
     create_exchange_folder(&workdir.exchange)?;
 
     // Check the given files, and settle how hubs will renew certificates, before the key device is touched.
@@ -79,7 +102,8 @@ pub(crate) fn initialise_workdir(arguments: &InitArguments) -> Result<CommandRep
 
     // Set up the keys, and do this role's part of the founding if one is under way.
     let mut outcome = StepOutcome::default();
-    let holder = prepare_token_and_write_settings(arguments, &workdir, config.as_deref(), &mut outcome.done)?;
+    let pin = prepare_token_and_write_settings(&keys, &workdir, config.as_deref(), &mut outcome.done)?;
+    let holder = Keyholder::open(Path::new(HOLDER_FILE))?.with_pin(pin);
     let state = steps::store_input_and_run_founding(&workdir, &holder, input, &mut outcome)?;
 
     // If the files show that the consortium exists already, a newcomer can only offer keys to it:
@@ -129,31 +153,32 @@ fn configure_certificate_renewal_method(arguments: &InitArguments, founding: &mu
 }
 
 /// Prepares the token, and writes the directory's settings. `new_config` is the text of `holder.toml`, unless that exists.
-fn prepare_token_and_write_settings(
-    arguments: &InitArguments,
+/// Returns the PIN of a token that it has initialised.
+pub(super) fn prepare_token_and_write_settings(
+    arguments: &KeyStoreArguments,
     workdir: &Workdir,
     new_config: Option<&str>,
     done: &mut Vec<String>,
-) -> Result<Keyholder> {
+) -> Result<Option<Pin>> {
     let mut pin = None;
     if let Some(config) = new_config {
-        pin = initialise_token_if_missing(arguments, done)?;
+        pin = initialise_token_if_missing(arguments, workdir, done)?;
         files::write_secret(Path::new(HOLDER_FILE), config.as_bytes())?;
     }
 
-    let holder = Keyholder::open(Path::new(HOLDER_FILE))?.with_pin(pin);
+    let holder = Keyholder::open(Path::new(HOLDER_FILE))?;
     if !workdir.is_authority() && holder.role()? != workdir.role {
         return Err(PkiError::OtherWorkdir(format!("`{}`", holder.role()?)));
     }
 
     files::write_secret(Path::new(SETTINGS_FILE), to_toml(workdir)?.as_bytes())?;
     done.push(format!("This is now the working directory of `{}`. Include it in your backups.", workdir.role));
-    Ok(holder)
+    Ok(pin)
 }
 
 /// A command line that needed no input in earlier releases must not wait for any, even if its script runs at a terminal.
 fn can_prompt(arguments: &InitArguments) -> bool {
-    let asks_for_pin = arguments.module.is_some() && arguments.new.pin_file.is_none();
+    let asks_for_pin = arguments.keys.module.is_some() && arguments.keys.new.pin_file.is_none();
     std::io::stdin().is_terminal() && (asks_for_pin || !arguments.files.is_empty())
 }
 
@@ -182,7 +207,7 @@ fn create_and_offer_officer_keys(
 }
 
 /// The text of a new `holder.toml`, or `None` to keep the existing file.
-fn build_holder_config(arguments: &InitArguments, workdir: &Workdir) -> Result<Option<String>> {
+pub(super) fn build_holder_config(arguments: &KeyStoreArguments, workdir: &Workdir) -> Result<Option<String>> {
     let exists = Path::new(HOLDER_FILE).exists();
     let keystore = match &arguments.module {
         Some(module) => build_token_settings(arguments, module, workdir)?,
@@ -204,7 +229,7 @@ fn build_holder_config(arguments: &InitArguments, workdir: &Workdir) -> Result<O
     }
 }
 
-fn build_token_settings(arguments: &InitArguments, module: &Path, workdir: &Workdir) -> Result<Table> {
+fn build_token_settings(arguments: &KeyStoreArguments, module: &Path, workdir: &Workdir) -> Result<Table> {
     let text = |path: &Path| {
         let bad = || PkiError::bad_value("path (not UTF-8)", path.display());
         path.to_str().map(Value::from).ok_or_else(bad)
@@ -213,7 +238,7 @@ fn build_token_settings(arguments: &InitArguments, module: &Path, workdir: &Work
         Some(path) => build_table([("source", "file".into()), ("path", text(path)?)]),
         None => build_table([("source", "prompt".into())]),
     };
-    let token = build_table([("label", token_label(arguments).into())]);
+    let token = build_table([("label", token_label(arguments, workdir).into())]);
     let mut settings = build_table([
         ("kind", "pkcs11".into()),
         ("module", text(module)?),
@@ -228,9 +253,13 @@ fn build_token_settings(arguments: &InitArguments, module: &Path, workdir: &Work
 }
 
 /// Initialises an empty token unless one has the label, and returns the new PIN.
-fn initialise_token_if_missing(arguments: &InitArguments, done: &mut Vec<String>) -> Result<Option<Pin>> {
+fn initialise_token_if_missing(
+    arguments: &KeyStoreArguments,
+    workdir: &Workdir,
+    done: &mut Vec<String>,
+) -> Result<Option<Pin>> {
     let Some(module) = &arguments.module else { return Ok(None) };
-    let label = token_label(arguments);
+    let label = token_label(arguments, workdir);
     cresset_token::load_module(module, arguments.profile.as_deref())?;
     if let Err(KeyStoreError::AmbiguousToken { .. }) = check_init_token(module, arguments.new.slot, label) {
         done.push(format!("Using the existing token `{label}`."));
@@ -252,8 +281,8 @@ fn create_exchange_folder(exchange: &Path) -> Result<()> {
     Ok(())
 }
 
-fn token_label(arguments: &InitArguments) -> &str {
-    arguments.label.as_deref().unwrap_or(&arguments.role)
+fn token_label<'a>(arguments: &'a KeyStoreArguments, workdir: &'a Workdir) -> &'a str {
+    arguments.label.as_deref().unwrap_or(&workdir.role)
 }
 
 fn build_table<const N: usize>(entries: [(&str, Value); N]) -> Table {

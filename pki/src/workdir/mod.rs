@@ -2,11 +2,11 @@
 //!
 //! | file | holds |
 //! |---|---|
-//! | `cresset-pki.toml` | the role, and the path of the exchange folder |
+//! | `cresset-pki.toml` | the role, the path of the exchange folder, and how to reach the issuing service |
 //! | `holder.toml` | the key store |
 //! | `consortium.id` | the id that the holder confirmed; it is never taken from the exchange folder |
 //! | `roster.cbor` | the newest verified chain |
-//! | `hubs.json` | the holder's accounts at hubs, if any |
+//! | `service.pass`, `fetched.cbor` | an officer's pass for the issuing service, and what it last sent |
 //! | `exchange/ROLE.packet` | all open work that the holder knows of; verified again on each use |
 //!
 //! The exchange directory is shared or passed around, and nothing in it is trusted.
@@ -14,15 +14,19 @@
 mod authority_steps;
 mod certificates;
 pub(crate) mod check_token;
+mod codes;
 mod defaults;
 mod expiry;
+pub(crate) mod found;
 mod inbox;
 pub(crate) mod init;
+pub(crate) mod invite;
 mod officer_steps;
 mod pending;
 mod state;
 pub(crate) mod status;
 pub(crate) mod steps;
+mod sync;
 mod tasks;
 mod token_checks;
 
@@ -42,12 +46,17 @@ const HOLDER_FILE: &str = "holder.toml";
 const SETTINGS_BYTES_MAX: usize = 16 << 10;
 
 /// The settings of the current directory.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Workdir {
     /// An officer's role, `issuing` or `root`.
     role: String,
     pub(crate) exchange: PathBuf,
+    /// Never call the issuing service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    offline: bool,
+    /// The HTTP proxy through which to call it.
+    proxy: Option<String>,
 }
 
 impl Workdir {
@@ -65,8 +74,13 @@ impl Workdir {
             .map_err(|source| PkiError::Config { path: path.into(), source: Box::new(source) })
     }
 
-    fn find_or_fail() -> Result<Self> {
+    pub(crate) fn find_or_fail() -> Result<Self> {
         Self::find()?.ok_or(PkiError::NoWorkdir)
+    }
+
+    /// Applies `--offline`.
+    pub(crate) fn offline_if(self, is_offline: bool) -> Self {
+        Self { offline: self.offline || is_offline, ..self }
     }
 
     fn is_authority(&self) -> bool {

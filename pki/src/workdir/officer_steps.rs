@@ -4,19 +4,21 @@
 //! Each signature needs confirmation.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use cresset_protocol::ids::{HubId, PolicyDigest, RosterDigest, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::roster_digest;
+use cresset_protocol::membership::extensions::{Approvers, RosterExtensions};
 use cresset_protocol::membership::recovery::is_takeover;
 use cresset_protocol::membership::root_key::HandoverFile;
 use cresset_protocol::membership::roster::{HubEntry, Officer, RosterBody};
 use data_encoding::HEXLOWER;
 
-use super::Workdir;
 use super::pending::{PendingJoinRequest, PendingRosterProposal};
 use super::state::ConsortiumState;
 use super::tasks::format_quorum_progress;
+use super::{Workdir, codes};
 use crate::error::{PkiError, Result};
 use crate::keyholder::{self, Keyholder};
 use crate::report::{self, short_hex};
@@ -31,6 +33,8 @@ pub(super) struct OfficerSteps<'a> {
     pub(super) done: &'a mut Vec<String>,
     /// What was wrong with the input.
     pub(super) warnings: &'a [String],
+    /// Files in which hubs state that they leave.
+    pub(super) departures: &'a [PathBuf],
 }
 
 impl OfficerSteps<'_> {
@@ -38,6 +42,7 @@ impl OfficerSteps<'_> {
     pub(super) fn approve_and_sign_if_officer(
         mut self,
         evidence: &[EvidenceDocument],
+        codes: &[String],
         history_days: u16,
     ) -> Result<()> {
         if !self.is_in_office()? {
@@ -45,6 +50,7 @@ impl OfficerSteps<'_> {
         }
         self.write_open_request_files()?;
         self.review_and_approve_requests(evidence)?;
+        codes::confirm_invited_requests(self.state, &self.workdir.role, evidence, codes, self.done)?;
         self.draft_if_needed_and_sign(history_days)
     }
 
@@ -65,7 +71,8 @@ impl OfficerSteps<'_> {
             files::write(&self.workdir.exchange.join(short_hex(digest)).with_extension(extension), bytes)
         };
         let pending = &self.state.pending;
-        for request in pending.requests.iter().filter(|request| request.path.is_none()) {
+        for request in pending.requests.iter().filter(|request| request.path.is_none() && request.invited_by.is_none())
+        {
             write(request.applicant.digest(), "request", &request.bytes)?;
         }
         for renewal in pending.renewals.iter().filter(|renewal| renewal.path.is_none() && renewal.new_keys.is_some()) {
@@ -74,7 +81,7 @@ impl OfficerSteps<'_> {
         Ok(())
     }
 
-    /// Reviews each request that waits for this officer, and approves those that the officer confirms.
+    /// Reviews each uninvited request that waits for this officer, and approves those that the officer confirms.
     fn review_and_approve_requests(&mut self, evidence: &[EvidenceDocument]) -> Result<()> {
         let Ok(roster) = self.state.chain.settled() else { return Ok(()) };
         let role = self.holder.role()?;
@@ -85,7 +92,7 @@ impl OfficerSteps<'_> {
 
             // Skip a request that is settled, by one rejection or by enough approvals, or that this officer has approved.
             let is_decided = pending.rejection().is_some() || pending.is_approved(&roster);
-            if is_decided || pending.approver_roles().contains(role) {
+            if is_decided || pending.invited_by.is_some() || pending.approver_roles().contains(role) {
                 continue;
             }
 
@@ -121,6 +128,13 @@ impl OfficerSteps<'_> {
         let roster = self.state.roster();
         let proposals = &self.state.pending.proposals;
 
+        if !self.departures.is_empty() && !proposals.is_empty() {
+            self.done.push(
+                "A version is open already. Unless it records the departure, pass that file again afterwards."
+                    .to_owned(),
+            );
+        }
+
         // An officer may sign only one proposal per version, and need not once one has enough signatures (a quorum).
         if proposals.iter().any(|open| open.signatures.contains_key(role) || open.has_quorum(&roster)) {
             return Ok(());
@@ -128,7 +142,7 @@ impl OfficerSteps<'_> {
 
         let is_author = proposals.is_empty();
         if is_author {
-            let Some(draft) = draft_proposal(self.state, self.holder, history_days, self.done)? else {
+            let Some(draft) = draft_proposal(self.state, self.holder, self.departures, history_days, self.done)? else {
                 // Nothing calls for a new version.
                 return Ok(());
             };
@@ -184,12 +198,23 @@ impl OfficerSteps<'_> {
 
         let mut reviewed = BTreeSet::new();
         for proposal in &self.state.pending.proposals {
+            // A proposal that came without the request must not spare its signer the call.
+            let unapproved = find_unapproved_members(proposal, &self.state.roster(), &self.state.pending.requests);
+            if !unapproved.is_empty() {
+                self.done.push(format!(
+                    "Not signed: version {} adds {}, for which you have neither confirmed a code nor seen a quorum's approvals.",
+                    proposal.body.version,
+                    unapproved.join(", ")
+                ));
+                continue;
+            }
+
             match self.check_and_show_proposal(proposal) {
                 Ok(()) => {
                     reviewed.insert(proposal.digest);
                 }
 
-                // Do not fail here. The hubs that pass proposals on cannot check encrypted groups, and keep a
+                // Do not fail here. The issuing service cannot check encrypted groups, and keeps a
                 // signed proposal until its version is taken, so a bad one would block all others.
                 Err(PkiError::Group(_) | PkiError::NotAnOfficer { .. }) => {
                     // Say it now, before the officer is asked to sign, and again in the final summary.
@@ -231,13 +256,9 @@ impl OfficerSteps<'_> {
         Ok(())
     }
 
-    /// Warns of new members and keys that match no request: the proposal's author could have added any.
+    /// Warns of new keys that match no request: the proposal's author could have added any.
     fn warn_of_unrequested_changes(&self, body: &RosterBody, roster: &VerifiedRoster) {
         let pending = &self.state.pending;
-        for name in find_unapproved_members(body, roster, &pending.requests) {
-            eprintln!("  warning: {name} is added, but you have no request with a quorum of approvals for it");
-        }
-
         for proposed in &body.hubs {
             let Some(current) = roster.hub(&proposed.id) else { continue };
             let domain = &current.domain;
@@ -273,11 +294,27 @@ fn has_new_keys(current: &HubEntry, proposed: &HubEntry) -> bool {
         || proposed.logs.iter().zip(&current.logs).any(|(new, old)| new.keys.len() > old.keys.len())
 }
 
-/// Names the new members in `body` that do not exactly match an approved request.
-fn find_unapproved_members(body: &RosterBody, roster: &VerifiedRoster, requests: &[PendingJoinRequest]) -> Vec<String> {
+/// Names the new members of a proposal that do not exactly match an approved request, or whose approvers it misstates.
+fn find_unapproved_members(
+    proposal: &PendingRosterProposal,
+    roster: &VerifiedRoster,
+    requests: &[PendingJoinRequest],
+) -> Vec<String> {
+    let stated = RosterExtensions::of(&proposal.bytes).approvers;
     let mut approved = roster.body().clone();
-    // Ignore errors: an unapproved request adds no member, so it is reported below.
-    requests.iter().for_each(|request| drop(request.admit(roster, &mut approved)));
+    for request in requests {
+        let known = request.approver_roles();
+        let mut claims = stated.iter().filter(|(name, _)| name == request.applicant.name());
+        let is_true = |roles: &BTreeSet<String>| {
+            roles.is_empty() == request.is_code_confirmed && roles.iter().all(|role| known.contains(role.as_str()))
+        };
+        if claims.all(|(_, roles)| is_true(roles)) {
+            // An unapproved request fails and adds no member, so it is reported below.
+            drop(request.admit(roster, &mut approved));
+        }
+    }
+
+    let body = &proposal.body;
     let hubs = body.hubs.iter().filter(|hub| roster.hub(&hub.id).is_none() && !approved.hubs.contains(hub));
     let associates = body.associates.iter().filter(|associate| !approved.associates.contains(associate));
     hubs.map(|hub| hub.domain.clone()).chain(associates.map(|associate| associate.name.clone())).collect()
@@ -292,6 +329,7 @@ const CHANGEOVER_DAYS: u64 = 7;
 fn draft_proposal(
     state: &ConsortiumState,
     holder: &Keyholder,
+    departures: &[PathBuf],
     history_days: u16,
     done: &mut Vec<String>,
 ) -> Result<Option<PendingRosterProposal>> {
@@ -303,7 +341,8 @@ fn draft_proposal(
     let mut builder = ProposalBuilder { state, holder, done, body, is_changed: false };
 
     // Apply the waiting changes to a copy of the current roster. Each that is valid sets `is_changed`.
-    builder.admit_approved_applicants(&current)?;
+    let approvers = builder.admit_approved_applicants(&current)?;
+    builder.record_departures(departures, &current)?;
     let recovered = builder.confirm_and_recover_hubs(&current)?;
     builder.confirm_and_renew_hub_keys(recovered)?;
     builder.confirm_and_appoint_officers(&current)?;
@@ -317,7 +356,7 @@ fn draft_proposal(
 
     // Encode the draft, and check that it may follow the current version.
     let history_from = compute_history_start(&current, builder.body.issued, history_days);
-    let extensions = ExtensionChanges { root, history_from, ..Default::default() };
+    let extensions = ExtensionChanges { root, history_from, approvers, ..Default::default() };
     let bytes = encode_next_roster(chain, &builder.body, &extensions)?;
     let body = chain.check_unsigned(&bytes, clock::now())?;
     Ok(Some(PendingRosterProposal { digest: roster_digest(&bytes), bytes, body, signatures: Default::default() }))
@@ -343,11 +382,28 @@ struct ProposalBuilder<'a> {
 }
 
 impl ProposalBuilder<'_> {
-    fn admit_approved_applicants(&mut self, current: &VerifiedRoster) -> Result<()> {
+    /// Returns who approved each applicant that it has admitted.
+    fn admit_approved_applicants(&mut self, current: &VerifiedRoster) -> Result<Approvers> {
+        let mut approvers = Approvers::new();
         for request in self.state.pending.requests.iter().filter(|request| request.is_approved(current)) {
             let mut changed = self.body.clone();
             request.admit(current, &mut changed)?;
+
+            let before = self.body.clone();
             self.apply_draft_change_if_valid(&request.applicant.display_name(), changed)?;
+            if self.body != before {
+                let roles = request.approver_roles().into_iter().filter(|_| !request.is_code_confirmed);
+                approvers.push((request.applicant.name().to_owned(), roles.map(str::to_owned).collect()));
+            }
+        }
+        Ok(approvers)
+    }
+
+    fn record_departures(&mut self, departures: &[PathBuf], current: &VerifiedRoster) -> Result<()> {
+        for path in departures {
+            let mut changed = self.body.clone();
+            eprintln!("{}", roster::apply_departure(path, current, &mut changed)?);
+            self.apply_draft_change_if_valid(&files::quote_path(path), changed)?;
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVer
 use cresset_protocol::membership::associate::AssociateRequest;
 use cresset_protocol::membership::digest::{p384_spki_digest, roster_digest, roster_signing_bytes};
 use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
+use cresset_protocol::membership::invitation::{InvitationError, SignedInvitation};
 use cresset_protocol::membership::officer_offer::{OfferBody, OfficerOffer};
 use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::recovery::{CheckedRecovery, RecoveryRequest};
@@ -41,6 +42,8 @@ type PartReader = fn(&mut PendingParts, &Source, &[u8], &RosterChain) -> Result<
 
 #[derive(Default)]
 pub(super) struct PendingParts {
+    /// The newest invitation for each domain.
+    pub(super) invitations: BTreeMap<String, PendingInvitation>,
     /// Requests of hubs and associates that are not in the roster.
     pub(super) requests: Vec<PendingJoinRequest>,
     /// Proposals for the next roster version, the one with most signatures first.
@@ -65,7 +68,8 @@ impl PendingParts {
     /// against the member lists in `chain`, and kept only if it is still open.
     pub(super) fn collect_verified_open_parts(inbox: &Inbox, chain: &RosterChain) -> Result<Self> {
         // Each kind comes after those that it refers to: a vote after its request, a signature after its proposal.
-        let readers: [(PartKind, PartReader); 8] = [
+        let readers: [(PartKind, PartReader); 9] = [
+            (PartKind::INVITATION, Self::add_invitation),
             (PartKind::JOIN_REQUEST, Self::add_request),
             (PartKind::RENEWAL, Self::add_renewal),
             (PartKind::RECOVERY, Self::add_recovery),
@@ -90,6 +94,10 @@ impl PendingParts {
         let welcomes = inbox.parts(PartKind::WELCOME).filter_map(|(_, bytes)| WelcomeBundle::from_bytes(bytes).ok());
         pending.welcomed = welcomes.map(|welcome| welcome.hub).collect();
 
+        for invitation in pending.invitations.values().filter(|invitation| invitation.rejection.is_some()) {
+            pending.requests.retain(|request| !request.applicant.answers(&invitation.signed));
+        }
+
         // Callers rely on the proposal with the most signatures being first.
         pending.proposals.sort_by_key(|proposal| Reverse(proposal.signatures.len()));
         pending.drop_superseded_renewals();
@@ -98,6 +106,10 @@ impl PendingParts {
 
     /// Adds everything that is open, except proposals that nobody has signed.
     pub(super) fn add_to_packet(&self, packet: &mut Packet) {
+        for PendingInvitation { signed, rejection } in self.invitations.values() {
+            packet.insert(PartKind::INVITATION, codec::encode(signed));
+            rejection.iter().for_each(|(_, decision)| packet.insert(PartKind::DECISION, decision.to_bytes()));
+        }
         for request in &self.requests {
             packet.insert(PartKind::JOIN_REQUEST, request.bytes.clone());
             request.decisions.iter().for_each(|(_, decision)| packet.insert(PartKind::DECISION, decision.to_bytes()));
@@ -143,6 +155,18 @@ impl PendingParts {
         Some((&admitted.body.tls_key, admitted.body.created))
     }
 
+    /// Invitations that have expired, or whose author was replaced, stay in old packets, so those that fail are skipped.
+    fn add_invitation(&mut self, _: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
+        let Ok(signed) = SignedInvitation::verify(bytes, &chain.effective(), clock::now(), &Verifier) else {
+            return Ok(());
+        };
+        let known = self.invitations.get(&signed.terms.domain);
+        if known.is_none_or(|known| known.signed.terms.created < signed.terms.created) {
+            self.invitations.insert(signed.terms.domain.clone(), PendingInvitation { signed, rejection: None });
+        }
+        Ok(())
+    }
+
     /// Verifies a hub's or an associate's request to join, and keeps it as open unless its sender was already
     /// admitted.
     fn add_request(&mut self, source: &Source, bytes: &[u8], chain: &RosterChain) -> Result<()> {
@@ -170,6 +194,13 @@ impl PendingParts {
             }
         }
         let applicant = Applicant::parse_and_check(bytes, &roster.consortium())?;
+
+        // A request ends with its invitation.
+        let invitation = self.invitations.values().find(|invitation| applicant.answers(&invitation.signed));
+        let invited_by = invitation.map(|invitation| invitation.signed.signature.role.clone());
+        if invited_by.is_none() && applicant.invitation().is_some() {
+            return if source.is_single_file { Err(InvitationError::Unknown.into()) } else { Ok(()) };
+        }
         applicant.check_can_join_roster(&roster)?;
 
         if !self.requests.iter().any(|other| other.applicant.digest() == applicant.digest()) {
@@ -179,6 +210,8 @@ impl PendingParts {
                 bytes: bytes.to_vec(),
                 applicant,
                 decisions: Vec::new(),
+                invited_by,
+                is_code_confirmed: false,
             });
         }
         Ok(())
@@ -269,6 +302,13 @@ impl PendingParts {
             return Ok(());
         }
 
+        if let Some(invitation) = self.invitations.values_mut().find(|one| one.signed.digest == body.request) {
+            if body.verdict == ApprovalVerdict::Reject {
+                invitation.rejection = Some((decision.verify(&roster, clock::now(), &Verifier)?, decision));
+            }
+            return Ok(());
+        }
+
         if self.should_report_missing_request(source, &body, &roster) {
             let role = decision.verify(&roster, clock::now(), &Verifier)?.role;
             return Err(PacketError::NoRequest { role, digest: short_hex(&body.request) }.into());
@@ -279,7 +319,7 @@ impl PendingParts {
     /// Whether the user should hear of a `decision` that matches no open request.
     fn should_report_missing_request(&self, source: &Source, decision: &ApprovalBody, roster: &VerifiedRoster) -> bool {
         // The decisions in a packet lapse with their request.
-        let is_settled = source.has_part_of_kinds(&[PartKind::JOIN_REQUEST])
+        let is_settled = source.has_part_of_kinds(&[PartKind::JOIN_REQUEST, PartKind::INVITATION])
             || self.admitted.iter().any(|admitted| admitted.body.digest() == decision.request);
         if is_settled {
             return false;
@@ -289,8 +329,8 @@ impl PendingParts {
             Origin::Argument => true,
             // Old decisions stay in the folder.
             Origin::Folder => decision.issued >= roster.body().issued && !is_expired(decision.issued),
-            // Hubs carry the rejection of a request that nobody has approved, but not the request.
-            Origin::Hub => false,
+            // The service carries the rejection of a request that nobody has approved, but not the request.
+            Origin::Service => false,
         }
     }
 
@@ -374,12 +414,21 @@ fn asks_for_new_keys(body: &RenewalBody, hub: &HubEntry) -> bool {
         || !body.encryption_keys.is_empty()
 }
 
+pub(super) struct PendingInvitation {
+    pub(super) signed: SignedInvitation,
+    pub(super) rejection: Option<(ApprovalBody, Approval)>,
+}
+
 pub(super) struct PendingJoinRequest {
     /// Its file in the exchange folder, if it has one.
     pub(super) path: Option<PathBuf>,
     pub(super) bytes: Vec<u8>,
     pub(super) applicant: Applicant,
     pub(super) decisions: Vec<(ApprovalBody, Approval)>,
+    /// The role of the officer whose invitation it answers.
+    pub(super) invited_by: Option<String>,
+    /// Whether this officer has typed its code during this command. That approval is given by signing the roster.
+    pub(super) is_code_confirmed: bool,
 }
 
 pub(super) struct PendingRosterProposal {
@@ -434,15 +483,20 @@ impl PendingJoinRequest {
         self.decisions.iter().map(|(body, _)| body).find(|body| body.verdict == ApprovalVerdict::Reject)
     }
 
-    /// Whether a quorum has approved and nobody has rejected.
+    /// Whether nobody has rejected, and either a quorum has approved or this officer has confirmed the code.
     pub(super) fn is_approved(&self, roster: &VerifiedRoster) -> bool {
-        self.rejection().is_none() && self.approver_roles().len() >= roster.body().quorum as usize
+        self.rejection().is_none()
+            && (self.is_code_confirmed || self.approver_roles().len() >= roster.body().quorum as usize)
     }
 
     /// Adds the applicant to a body, after the same checks as `roster next` makes.
     pub(super) fn admit(&self, roster: &VerifiedRoster, body: &mut RosterBody) -> Result<()> {
-        let decisions: Vec<_> = self.decisions.iter().map(|(_, decision)| decision.clone()).collect();
-        self.applicant.clone().admit_if_quorum_approved(&decisions, roster, body, clock::now())?;
+        if self.is_code_confirmed {
+            body.hubs.extend(self.applicant.to_invited_entry());
+        } else {
+            let decisions: Vec<_> = self.decisions.iter().map(|(_, decision)| decision.clone()).collect();
+            self.applicant.clone().admit_if_quorum_approved(&decisions, roster, body, clock::now())?;
+        }
         body.hubs.sort_by_key(|hub| hub.id);
         Ok(())
     }

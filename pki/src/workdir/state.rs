@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cresset_cli::deadlines::DeadlineKind;
 use cresset_crypto::{Verifier, encryption_key_id};
-use cresset_protocol::ids::{ConsortiumId, SECONDS_PER_DAY};
+use cresset_protocol::ids::{ConsortiumId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_protocol::membership::chain::ChainError;
 use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest, roster_digest};
@@ -179,12 +179,17 @@ pub(super) fn load_saved_packet(workdir: &Workdir) -> Packet {
 
 const FOUNDING_KINDS: [PartKind; 2] = [PartKind::PLAN, PartKind::FOUNDING_STEP];
 
+#[derive(Default)]
 pub(super) struct MergedInput {
     consortium: Option<ConsortiumId>,
     pub(super) founding: FoundingParts,
     /// `None` until the holder has both the consortium id and a signed roster.
     pub(super) state: Option<ConsortiumState>,
     pub(super) warnings: Vec<String>,
+    /// Whether the issuing service has just answered.
+    pub(super) is_fetched: bool,
+    /// When the roster was last known to be the newest.
+    pub(super) as_of: Option<UnixSeconds>,
 }
 
 impl MergedInput {
@@ -225,10 +230,10 @@ impl MergedInput {
         warnings.extend(check_command_line_files(workdir, &inbox, consortium.as_ref(), chain.as_ref())?);
 
         // Without a roster there is no more to verify. With one, collect the pending requests and the certificates.
-        let Some(chain) = chain else { return Ok(Self { consortium, founding, state: None, warnings }) };
+        let Some(chain) = chain else { return Ok(Self { consortium, founding, warnings, ..Self::default() }) };
         let state = ConsortiumState::build_from_inbox(workdir, &inbox, chain)?;
         warnings.extend_from_slice(&state.pending.warnings);
-        Ok(Self { consortium, founding, state: Some(state), warnings })
+        Ok(Self { consortium, founding, state: Some(state), warnings, ..Self::default() })
     }
 
     /// Saves the consortium id, the founding steps and the roster chain.

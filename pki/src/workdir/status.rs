@@ -6,9 +6,8 @@ use cresset_cli::deadlines::Deadline;
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use serde_json::json;
 
-use super::inbox::Inbox;
 use super::tasks::TaskOverview;
-use super::{Workdir, expiry, steps};
+use super::{Workdir, expiry};
 use crate::clock;
 use crate::error::Result;
 use crate::report::CommandReport;
@@ -20,14 +19,10 @@ const DATES_SHOWN: usize = 12;
 /// Runs `cresset-pki status`, which tells an officer or CA holder where the consortium stands: its members, what
 /// expires when, and who must do what next. Builds the report as text and as JSON side by side. As a side effect,
 /// it saves the newest verified version of the member list (roster) that it finds.
-pub(crate) fn report_status_and_save_roster() -> Result<CommandReport> {
-    // Gather and verify the news, from the exchange folder and from any connected hubs. This command takes neither
-    // extra files nor a consortium id, hence the empty arguments.
-    let workdir = Workdir::find_or_fail()?;
-    let inbox = Inbox::read(&workdir, &[])?;
-    let input = steps::fetch_and_verify(&workdir, inbox, None)?;
+pub(crate) fn report_status_and_save_roster(workdir: &Workdir) -> Result<CommandReport> {
+    let input = workdir.fetch_and_verify(&[], None)?;
     let now = clock::now();
-    let overview = TaskOverview::from_input(&workdir, &input)?;
+    let overview = TaskOverview::from_input(workdir, &input)?;
 
     // Before the founding there is no roster, and only the tasks are shown.
     let mut lines = vec![format!("You are `{}`.", workdir.role)];
@@ -42,7 +37,7 @@ pub(crate) fn report_status_and_save_roster() -> Result<CommandReport> {
         lines.extend(roster::describe_current_roster(&state.chain, &suspended, now));
         roster = Some(roster::current_roster_to_json(&state.chain, &suspended, now));
 
-        deadlines = expiry::collect_deadlines(&workdir, state);
+        deadlines = expiry::collect_deadlines(workdir, state);
         unknown_certificates = expiry::list_unknown_certificates(state);
         lines.extend(format_expiry_dates(&deadlines, &unknown_certificates, now));
     }
@@ -58,7 +53,7 @@ pub(crate) fn report_status_and_save_roster() -> Result<CommandReport> {
         "role": workdir.role, "roster": roster, "expiry": expiry, "waiting": overview.waiting,
         "warnings": overview.warnings, "next": overview.next, "expiry_unknown": unknown_certificates,
     });
-    Ok(CommandReport::new(lines, json))
+    Ok(CommandReport::new(lines, json).with_as_of(input.as_of))
 }
 
 /// Lists the earliest deadlines and all that are due, and then the certificates whose dates are `unknown`.

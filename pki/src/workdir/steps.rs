@@ -1,4 +1,4 @@
-//! `cresset-pki continue`: fetches from the connected hubs, runs the key holder's pending steps with the same checks as
+//! `cresset-pki continue`: fetches from the issuing service, runs the key holder's pending steps with the same checks as
 //! the individual commands, and posts the results.
 
 use std::path::{Path, PathBuf};
@@ -6,30 +6,31 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cresset_crypto::Verifier;
 use cresset_protocol::membership::VerifiedRoster;
-use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
+use cresset_protocol::membership::recovery::is_takeover;
 use cresset_protocol::membership::roster::SignedRoster;
 
-use super::inbox::{Inbox, Origin, Source};
 use super::officer_steps::OfficerSteps;
-use super::state::{ConsortiumState, MergedInput, load_saved_packet};
+use super::state::{ConsortiumState, MergedInput};
 use super::tasks::{ANY_HUB, StepOutcome, TaskOverview};
 use super::{HOLDER_FILE, Workdir, authority_steps};
 use crate::ceremony::{self, FoundingParts, ISSUING, ROOT};
-use crate::error::{PacketError, PkiError, Result};
-use crate::hubs::{self, ConnectArguments};
+use crate::error::{PkiError, Result};
 use crate::keyholder::{self, Keyholder};
 use crate::report::CommandReport;
 use crate::request::EvidenceDocument;
-use crate::{clock, files};
+use crate::{clock, files, roster};
 
 #[derive(Args)]
 pub(crate) struct ContinueArguments {
-    /// Packets or requests that you were given. Files in the exchange folder are always read.
+    /// Packets, requests or a hub's departure that you were given. Files in the exchange folder are always read.
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Designation acts that you got from the Member States. A request that names none of them is not approved.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     evidence: Vec<PathBuf>,
+    /// The code that an invited hub's operator read to you; once for each hub. Without it you are asked.
+    #[arg(long, value_name = "DIGITS")]
+    code: Vec<String>,
     /// Consortium id, as an officer told it to you: hexadecimal, digits, or a file. Needed once, by the issuing CA.
     #[arg(long, value_name = "ID")]
     consortium: Option<String>,
@@ -38,17 +39,20 @@ pub(crate) struct ContinueArguments {
     history_days: u16,
 }
 
-/// Runs `cresset-pki continue`, the everyday command of the people who hold a consortium's keys. They work in
-/// turns, passing a file (the packet) from one to the next. This verifies what the user has received, does every
-/// step that waits for their role, writes their own packet, and reports who must act next.
-pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<CommandReport> {
-    let workdir = Workdir::find_or_fail()?;
+/// Runs `cresset-pki continue`, the everyday command of the people who hold a consortium's keys. This verifies what the
+/// user has received, does every step that waits for their role, writes and posts their packet, and reports who must act next.
+pub(crate) fn run_pending_steps(workdir: &Workdir, arguments: &ContinueArguments) -> Result<CommandReport> {
     let evidence = EvidenceDocument::hash_files(&arguments.evidence)?;
     let holder = Keyholder::open(Path::new(HOLDER_FILE))?;
 
-    // Gather and verify the input: the named files, the exchange folder, and any connected hubs.
-    let inbox = Inbox::read(&workdir, &arguments.files)?;
-    let input = fetch_and_verify(&workdir, inbox, arguments.consortium.as_deref())?;
+    // A departure is no part of a packet: only the author of the proposal needs it.
+    let (departures, files): (Vec<_>, Vec<_>) =
+        arguments.files.iter().cloned().partition(|path| roster::is_departure(path));
+
+    workdir.ensure_pass(&holder)?;
+    let input = workdir.fetch_and_verify(&files, arguments.consortium.as_deref())?;
+    let MergedInput { is_fetched, as_of, .. } = input;
+    let mut is_posted = false;
     let mut outcome = StepOutcome::default();
 
     // If the issuing CA is given a consortium id, first check that this consortium has certified its key.
@@ -60,28 +64,40 @@ pub(crate) fn run_pending_steps(arguments: &ContinueArguments) -> Result<Command
     }
 
     // Store the input, and advance the founding ceremony if it is under way. The rest needs a founded consortium.
-    if let Some(mut state) = store_input_and_run_founding(&workdir, &holder, input, &mut outcome)? {
+    let state = store_input_and_run_founding(workdir, &holder, input, &mut outcome)?;
+
+    // A founder has only now confirmed the consortium id.
+    workdir.ensure_pass(&holder)?;
+
+    if let Some(mut state) = state {
         // An officer approves applicants, and signs the next member list (roster).
         let officer = OfficerSteps {
-            workdir: &workdir,
+            workdir,
             holder: &holder,
             state: &mut state,
             done: &mut outcome.done,
             warnings: &outcome.warnings,
+            departures: &departures,
         };
-        officer.approve_and_sign_if_officer(&evidence, arguments.history_days)?;
+        officer.approve_and_sign_if_officer(&evidence, &arguments.code, arguments.history_days)?;
 
         // Anybody can complete a roster that has enough signatures. Do that first, so that a CA's holder
         // can certify newly admitted hubs in the same run.
-        let mut state = adopt_roster_with_quorum(&workdir, state, &mut outcome)?;
-        run_certificate_authority_steps(&workdir, holder, &mut state, &mut outcome)?;
-        state.save(&workdir)?;
+        let mut state = adopt_roster_with_quorum(workdir, state, &mut outcome)?;
+        run_certificate_authority_steps(workdir, holder, &mut state, &mut outcome)?;
+        state.save(workdir)?;
+
+        if is_fetched {
+            is_posted = post_packet(workdir, &state, &mut outcome)?;
+        }
     }
 
-    // List what is still open, and send the packet to any connected hubs.
-    add_remaining_tasks(&workdir, &mut outcome)?;
-    post_packet(&workdir, &mut outcome)?;
-    Ok(outcome.into_report(&workdir.packet_path()))
+    add_remaining_tasks(workdir, &mut outcome)?;
+    if is_posted && outcome.remove_next_officer() {
+        let file = files::quote_path(&workdir.packet_path());
+        outcome.done.push(format!("Posted. Only officers who work offline need {file}."));
+    }
+    Ok(outcome.into_report(&workdir.packet_path()).with_as_of(as_of))
 }
 
 /// Runs the steps of the issuing CA or of the root. Does nothing for an officer.
@@ -215,74 +231,31 @@ fn add_new_roster_recipients(
     }
 }
 
-/// `cresset-pki connect`.
-pub(crate) fn run_connect_command(arguments: &ConnectArguments) -> Result<CommandReport> {
-    Workdir::find_or_fail()?;
-    hubs::configure_hub_connection(arguments, &super::load_consortium_id()?.ok_or(PacketError::NoConsortium)?)
-}
-
-/// Like [`MergedInput::verify_and_merge_inbox`], with what the hubs carry added to the inbox.
-pub(super) fn fetch_and_verify(workdir: &Workdir, mut inbox: Inbox, id_argument: Option<&str>) -> Result<MergedInput> {
-    let id = match super::load_consortium_id()? {
-        Some(id) if hubs::has_hub_accounts_file() => id,
-        _ => return MergedInput::verify_and_merge_inbox(workdir, inbox, id_argument),
-    };
-
-    let fetched = hubs::sync_with_saved_hubs(&id, workdir.load_stored_chain(&id)?.as_ref(), &Packet::default())?;
-    for (address, packet) in fetched.packets {
-        let path = address.into();
-        inbox.sources.push(Source { path, origin: Origin::Hub, packet, is_single_file: false, is_outdated: false });
+/// Posts the holder's packet, and returns whether the other officers can do without the file.
+fn post_packet(workdir: &Workdir, state: &ConsortiumState, outcome: &mut StepOutcome) -> Result<bool> {
+    let contact = workdir.post_packet(state)?;
+    if !contact.is_accepted() {
+        let new: Vec<_> = contact.warnings.into_iter().filter(|warning| !outcome.warnings.contains(warning)).collect();
+        outcome.warnings.extend(new);
+        return Ok(false);
     }
-    inbox.warnings.extend_from_slice(&fetched.warnings);
 
-    let mut input = MergedInput::verify_and_merge_inbox(workdir, inbox, id_argument)?;
-    if let Some(state) = &mut input.state {
-        // These are also shown before signing: a hub that has failed may hold a rival proposal.
-        state.pending.warnings.extend(fetched.warnings);
-    }
-    Ok(input)
-}
-
-/// Saves the hubs' newest roster, so that `roster next` does not propose a version that is already taken.
-pub(super) fn fetch_and_save_roster(workdir: &Workdir) -> Result<()> {
-    if !hubs::has_hub_accounts_file() {
-        return Ok(());
-    }
-    let input = fetch_and_verify(workdir, Inbox::default(), None)?;
-    input.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-    input.state.map_or(Ok(()), |state| super::save_chain(&state.chain))
-}
-
-/// Posts the holder's packet. If a hub takes it, other officers and hubs no longer need the file.
-fn post_packet(workdir: &Workdir, outcome: &mut StepOutcome) -> Result<()> {
-    if !hubs::has_hub_accounts_file() {
-        return Ok(());
-    }
-    let Some(state) = MergedInput::load(workdir)?.state else { return Ok(()) };
     let roster = state.roster();
-
-    // Post only the renewals that ask officers for new keys. The others are for the issuing CA.
-    let is_for_hubs = |part: &&PacketPart| {
-        part.kind != PartKind::RENEWAL
-            || state.pending.renewals.iter().any(|renewal| renewal.new_keys.is_some() && renewal.bytes == part.bytes)
-    };
-    let packet: Packet = load_saved_packet(workdir).parts().filter(is_for_hubs).cloned().collect();
-
-    let mut posted = hubs::sync_with_saved_hubs(&roster.consortium(), Some(&state.chain), &packet)?;
-    posted.warnings.retain(|warning| !outcome.warnings.contains(warning));
-    outcome.warnings.append(&mut posted.warnings);
-    if !posted.accepted_by.is_empty() {
-        let addresses = posted.accepted_by.join(", ");
-        if outcome.remove_packet_recipient(ANY_HUB) {
-            outcome.done.push(format!("Version {} is in force at {addresses}, which passes it on.", roster.version()));
-        }
-
-        // Hubs do not carry a new officer's offer, only the proposal that an officer makes from it.
-        let is_carried = state.pending.offers.is_empty() || !state.pending.proposals.is_empty();
-        if is_carried && roster.body().officers.iter().any(|officer| outcome.remove_packet_recipient(&officer.role)) {
-            let file = files::quote_path(&workdir.packet_path());
-            outcome.done.push(format!("Posted to {addresses}. Only officers who use no hub need {file}."));
-        }
+    outcome.remove_packet_recipient(ISSUING);
+    if state.chain.before(&roster).is_some_and(|previous| can_reach_hubs_through_service(previous, &roster))
+        && outcome.remove_packet_recipient(ANY_HUB)
+    {
+        outcome.done.push("The hubs fetch it from the issuing service within a minute.".to_owned());
     }
-    Ok(())
+
+    // The service does not carry a new officer's offer, only the proposal that an officer makes from it.
+    Ok(state.pending.offers.is_empty() || !state.pending.proposals.is_empty())
+}
+
+/// The service could withhold a version that shuts somebody out, and hubs do not know a new service's address yet.
+fn can_reach_hubs_through_service(previous: &VerifiedRoster, roster: &VerifiedRoster) -> bool {
+    let keeps_hubs = previous
+        .active_hubs()
+        .all(|old| roster.is_active(&old.id) && roster.hub(&old.id).is_some_and(|new| !is_takeover(old, new)));
+    keeps_hubs && previous.extensions().desk() == roster.extensions().desk()
 }

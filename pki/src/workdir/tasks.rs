@@ -10,7 +10,7 @@ use cresset_protocol::membership::roster::HubEntry;
 use serde::Serialize;
 use serde_json::json;
 
-use super::pending::PendingJoinRequest;
+use super::pending::{PendingInvitation, PendingJoinRequest};
 use super::state::{ConsortiumState, MergedInput};
 use super::{Workdir, expiry};
 use crate::ceremony::{self, CeremonyProgress, ISSUING, NO_RENEWAL_WARNING, ROOT};
@@ -144,6 +144,9 @@ impl TaskOverview {
         }
         self.add_signing_tasks(state, &roster);
 
+        for invitation in pending.invitations.values() {
+            self.add_invitation_task(invitation, state);
+        }
         for request in &pending.requests {
             self.add_join_request_task(request, &roster, can_propose);
         }
@@ -300,6 +303,23 @@ impl TaskOverview {
         }
     }
 
+    /// Mentions an invitation that no open request answers.
+    fn add_invitation_task(&mut self, invitation: &PendingInvitation, state: &ConsortiumState) {
+        let signed = &invitation.signed;
+        let domain = &signed.terms.domain;
+        if state.roster().hub_by_domain(domain).is_some_and(|hub| hub.status.in_standing())
+            || state.pending.requests.iter().any(|request| request.applicant.answers(signed))
+        {
+            return;
+        }
+
+        let progress = match &invitation.rejection {
+            Some((body, _)) => format!("rejected by {}: {}", body.role, body.reason.as_deref().unwrap_or_default()),
+            None => "its request has not arrived".to_owned(),
+        };
+        self.add_task(format!("{domain}: invited by {}; {progress}", signed.signature.role), Vec::new(), None);
+    }
+
     fn add_join_request_task(&mut self, request: &PendingJoinRequest, roster: &VerifiedRoster, can_propose: bool) {
         let name = request.applicant.display_name();
         let file = format_path_in_parentheses(request.path.as_deref());
@@ -309,6 +329,12 @@ impl TaskOverview {
             self.add_task(format!("{name}: rejected by {}: {reason}{file}", rejection.role), Vec::new(), None);
             return;
         }
+        if let Some(inviter) = &request.invited_by {
+            let what = format!("{name}: invited by {inviter}; each officer who signs calls it for its code");
+            self.add_task(what, list_officers_except(roster, &BTreeSet::new()), can_propose.then_some(CONTINUE));
+            return;
+        }
+
         let ends = clock::format_date(UnixSeconds(request.applicant.created().0.saturating_add(ENROLMENT_SECONDS_MAX)));
         let what = format!(
             "{name}: {}; the request expires on {ends}{file}",
@@ -379,6 +405,11 @@ impl StepOutcome {
         let before = self.readers.len();
         self.readers.retain(|reader| reader.name != name);
         self.readers.len() < before
+    }
+
+    /// Returns whether another officer was to get the packet.
+    pub(super) fn remove_next_officer(&mut self) -> bool {
+        self.overview.reader.clone().is_some_and(|role| self.remove_packet_recipient(&role))
     }
 
     /// Adds a key holder who continues with the packet.

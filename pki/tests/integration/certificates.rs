@@ -1,23 +1,15 @@
 //! Tests the issuing CA's certificates and CRLs with OpenSSL and with invalid requests.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use cresset_protocol::codec;
 use cresset_protocol::ids::{SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::membership::RosterFile;
-use cresset_protocol::membership::renewal::{RenewalBody, RenewalPossession, RenewalRequest};
 use cresset_protocol::membership::welcome::CertificateDer;
-use cresset_token::KeyStore;
-use cresset_token::csr::HubKeyNames;
 
+use crate::support::service::{AUTHORITY, IssuingServiceProcess, renewal};
 use crate::support::{Consortium, Hub, now, openssl};
-
-const AUTHORITY: &str = "--issuing issuing/config.toml --ceremony public";
-const DESK_DEADLINE: Duration = Duration::from_secs(60);
 
 fn enrolled() -> (Consortium, [Hub; 3]) {
     let consortium = Consortium::found();
@@ -74,80 +66,6 @@ fn openssl_accepts_chain_and_revocation_list() {
     let other = if &list[middle..=middle] == "A" { "B" } else { "A" };
     fs::write(consortium.path("public/issuing.crl"), [&list[..middle], other, &list[middle + 1..]].concat()).unwrap();
     consortium.on_chain(&format!("crl {AUTHORITY}"), 9);
-}
-
-/// A running issuing service.
-struct IssuingServiceProcess(Child, SocketAddr);
-
-impl Drop for IssuingServiceProcess {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-impl IssuingServiceProcess {
-    fn open(consortium: &Consortium) -> Self {
-        let address = SocketAddr::from(([127, 0, 0, 1], cresset_test_support::ports::reserve_free_port().unwrap()));
-        let arguments = format!(
-            "desk {AUTHORITY} --roster public/roster.cbor --consortium public/consortium.id --listen {address}"
-        );
-        let mut command = Command::new(env!("CARGO_BIN_EXE_cresset-pki"));
-        command.current_dir(consortium.path(".")).args(arguments.split_whitespace()).stderr(Stdio::null());
-        let desk = Self(command.spawn().unwrap(), address);
-        let start = Instant::now();
-        while TcpStream::connect(address).is_err() {
-            assert!(start.elapsed() < DESK_DEADLINE, "the desk does not open");
-            std::thread::yield_now();
-        }
-        desk
-    }
-
-    /// Status and body of one request.
-    fn ask(&self, method: &str, path: &str, body: &[u8]) -> (u16, Vec<u8>) {
-        let mut stream = TcpStream::connect(self.1).unwrap();
-        let head = format!(
-            "{method} {path} HTTP/1.1\r\nhost: desk\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
-            body.len()
-        );
-        // It may refuse before it has read everything.
-        let _ = stream.write_all(&[head.as_bytes(), body].concat());
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
-        let end = answer.windows(4).position(|window| window == b"\r\n\r\n").unwrap();
-        let status = String::from_utf8_lossy(&answer[9..12]).parse().unwrap();
-        (status, answer[end + 4..].to_vec())
-    }
-
-    fn status(&self) -> serde_json::Value {
-        serde_json::from_slice(&self.ask("GET", "/v1/status", b"").1).unwrap()
-    }
-
-    fn certificates(&self, request: &RenewalRequest) -> (u16, Vec<u8>) {
-        self.ask("POST", "/v1/certificate", &request.to_bytes())
-    }
-}
-
-fn renewal(hub: &Hub, created: UnixSeconds) -> RenewalRequest {
-    let names = HubKeyNames::standard().unwrap();
-    let body = RenewalBody {
-        consortium: hub.body.consortium,
-        hub: hub.body.hub,
-        created,
-        tls_key: hub.store.p384(&names.tls).unwrap(),
-        log: None,
-        encryption_keys: vec![],
-        next_tls_key: None,
-        next_authentication_key: None,
-    };
-    let message = body.signing_bytes();
-    body.with_possession(RenewalPossession {
-        tls: hub.store.sign_p384(&names.tls, &message).unwrap(),
-        authentication: hub.store.sign_ml_dsa_65(&names.authentication, &message).unwrap(),
-        log: None,
-        next_tls: None,
-        next_authentication: None,
-    })
 }
 
 /// An active hub gets a certificate, and the same one when it asks again; nobody else gets any.

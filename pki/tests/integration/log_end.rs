@@ -20,6 +20,7 @@ use cresset_protocol::suite::Suite;
 use cresset_token::KeyStore;
 use cresset_token::csr::HubKeyNames;
 
+use crate::support::service::Connected;
 use crate::support::{Consortium, Hub, now};
 
 fn enrolled_yesterday() -> (Consortium, Hub) {
@@ -81,6 +82,15 @@ fn a_departure_keeps_the_last_checkpoint_valid() {
         assert_keys_end_after(&consortium, closed);
     }
     consortium.next("--left departure");
+}
+
+#[test]
+fn continue_proposes_a_departure() {
+    let connected = Connected::found();
+    write_departure(&connected.consortium, &connected.admit("PT"), now());
+    assert!(connected.run(1, "continue ../departure", "yes\n", 0).contains("pt.hub.example has left"));
+    connected.run(2, "continue", "yes\n", 0);
+    assert_eq!(connected.json(3, "roster show")["hubs"][0]["status"], "left");
 }
 
 #[test]

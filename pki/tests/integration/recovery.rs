@@ -86,7 +86,7 @@ fn a_quorum_gives_a_member_new_keys_at_once_and_each_signer_sees_the_takeover() 
         let shown = machines.pass(officer, "continue ../stolen");
         says(&shown, "TAKEOVER of at.hub.example");
         says(&shown, &format!("    recovery digest {}", HEXLOWER.encode(&request.body().digest())));
-        says(&shown, "no hub has told you whether at.hub.example still signs");
+        says(&shown, "no word on whether at.hub.example still signs");
     }
     machines.pass("issuing", "continue");
     let certificate = machines.hub_finishes(&new);

@@ -127,7 +127,7 @@ fn nothing_is_signed_without_a_yes_or_after_a_failed_check() {
 }
 
 #[test]
-fn a_damaged_approval_does_not_count_and_a_bypass_is_pointed_out() {
+fn a_damaged_approval_does_not_count_and_a_bypass_is_not_signed() {
     let consortium = founded();
     request(&consortium, "AT");
     agree(&consortium, "officer-1");
@@ -145,7 +145,7 @@ fn a_damaged_approval_does_not_count_and_a_bypass_is_pointed_out() {
         "roster next --request ../public/AT.request --approval ../public/officer-1.packet ../public/officer-2.packet";
     consortium.run_as("officer-1", next, "", 0);
     consortium.run_as("officer-3", "reject ../public/AT.request --reason unknown", "", 0);
-    says(&consortium.run_as("officer-2", "continue", "", 0).1, "warning: at.hub.example is added, but");
+    says(&consortium.run_as("officer-2", "continue", YES, 0).0, "Not signed: version 1 adds at.hub.example");
 }
 
 #[test]

@@ -17,12 +17,12 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::lifecycle::LifecycleService;
 use cresset_hub::lifecycle::enrol::finish::{self, WelcomeReport};
 use cresset_hub::lifecycle::enrol::recovery::{self, RecoveryError};
-use cresset_hub::lifecycle::renewal::RenewalError;
 use cresset_hub::lifecycle::renewal::recovery_key::RecoverySupplement;
 use cresset_hub::lifecycle::renewal::request::{RenewalOptions, prepare_renewal};
+use cresset_hub::lifecycle::renewal::{RenewalError, submit_renewal};
 use cresset_hub::membership::revocation;
 use cresset_hub::text::format_utc_time;
-use cresset_protocol::limits::REVOCATION_LIST_BYTES_MAX;
+use cresset_protocol::limits::{ENROLMENT_BYTES_MAX, REVOCATION_LIST_BYTES_MAX};
 use cresset_protocol::log::manifest::LogManifest;
 use cresset_protocol::membership::packet::PACKET_BYTES_MAX;
 use cresset_protocol::signing::EncryptionPublicKey;
@@ -50,6 +50,10 @@ pub const IMPORT_WELCOME: Operation<(), WelcomeReport> = Operation::post_query("
 /// fingerprints of the replaced `transfer_key` and `csaf_key`.
 const RENEW: Operation<KeyRenewalRequest, KeyRenewalResponse> = Operation::post("/v1/renewal");
 
+/// Request: the bytes of a request for new keys.
+/// Response: `null`, once the issuing service has it for the officers (chapter 23).
+const SUBMIT_RENEWAL: Operation<(), ()> = Operation::post_query("/v1/proposals/renewal");
+
 /// The holders of the keys that a renewal can replace.
 #[derive(Clone)]
 struct KeyHolders {
@@ -66,6 +70,10 @@ pub(crate) fn routes(lifecycle: Arc<LifecycleService>, status: &StatusService) -
             Ok(run_blocking(move || finish::adopt_welcome(&holders.lifecycle, &bundle)).await?)
         })
         .blocking(RENEW, renew_keys)
+        .awaiting(SUBMIT_RENEWAL, async |holders, mut call, ()| {
+            let request = call.read_body(ENROLMENT_BYTES_MAX).await?;
+            Ok(submit_renewal(&holders.lifecycle, request).await?)
+        })
         .finish()
 }
 
@@ -281,7 +289,7 @@ pub struct RenewArguments {
     /// Replace the recovery key, and write the new recovery file here. Keep that file offline.
     #[arg(long, value_name = "FILE", required_if_eq("keys", "recovery"))]
     recovery_key_out: Option<PathBuf>,
-    /// Write the request to a file. Without this, the hubs carry it to the officers.
+    /// Write the request to a file. Without this, the issuing service takes it to the officers.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
 }
@@ -347,7 +355,7 @@ fn store_and_send_request(
         files::write_decoded_hex(path, &answer.request)?;
     } else {
         let request = HEXLOWER.decode(answer.request.as_bytes()).map_err(|_| CommandError::BadAnswer)?;
-        client.upload(cresset_proposals::SUBMIT_RENEWAL, &(), request)?;
+        client.upload(SUBMIT_RENEWAL, &(), request)?;
     }
     Ok(())
 }
@@ -373,10 +381,7 @@ pub fn run_crl_command(client: &ControlClient, file: &Path, output: Output) -> C
 fn render_renewal(answer: &KeyRenewalResponse, request: &KeyRenewalRequest, arguments: &RenewArguments) -> String {
     let mut table = Table::new(0);
     let file = arguments.out.as_ref().map(|path| path.display().to_string());
-    table.add_row([
-        "request",
-        file.as_deref().unwrap_or("waits at the hubs for 14 days; see `cresset roster proposals`"),
-    ]);
+    table.add_row(["request", file.as_deref().unwrap_or("waits at the issuing service for 14 days")]);
     table.add_row(["digest", &answer.digest]);
 
     table.add_row([
@@ -446,12 +451,12 @@ fn list_next_steps(answer: &KeyRenewalResponse, arguments: &RenewArguments) -> [
         // Repeating this request would destroy its keys.
         None if arguments.after_leak => [
             "Tell the officers the digest over a second channel.",
-            "They run `cresset-pki continue`, connected to a hub.",
+            "They run `cresset-pki continue`.",
             "This hub changes its keys when the roster lists them. The new TLS key also waits for its certificate.",
         ],
         None => [
             "Tell the officers the digest over a second channel.",
-            "They run `cresset-pki continue`. If they have not connected to a hub, repeat this command with --out FILE.",
+            "They run `cresset-pki continue`. For officers who work offline, repeat this command with --out FILE.",
             "This hub changes its keys when the roster lists them. A new TLS key also waits for its certificate.",
         ],
         Some(_) if arguments.recovery_key_out.is_some() && !answer.tls_key => [

@@ -8,6 +8,7 @@ use cresset_provenance::Store;
 use cresset_token::KeyStore;
 
 use self::renewal::RenewalState;
+use self::renewal::issuing_service::DeskSettings;
 use crate::log::LocalLog;
 use crate::membership::Membership;
 use crate::publish::Publisher;
@@ -30,6 +31,7 @@ pub struct LifecycleService {
     pub sync: Arc<Replicator>,
     /// The state of key renewal.
     pub renewal: RenewalState,
+    pub(crate) desk: DeskSettings,
 }
 
 pub mod audit_bundle;

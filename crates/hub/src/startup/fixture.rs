@@ -362,7 +362,7 @@ fn enrol(own: &HubConfig, directory: &Path, country: &str, founding: &RosterBody
         jurisdiction: Country::parse(country).unwrap(),
         endpoints: vec![endpoint.parse().unwrap()],
         domain: domain.clone(),
-        designation: build_designation_evidence(b"the act"),
+        evidence: vec![build_designation_evidence(b"the act")],
         recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
     };
     let keys = FileKeyStore::open(directory.join(format!("{country}-keys"))).unwrap();

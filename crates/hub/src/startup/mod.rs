@@ -394,10 +394,7 @@ fn spawn_loops(tasks: &mut Supervisor, services: &HubServices, config: &HubConfi
 
     // Keys and certificates.
     jobs.spawn("key renewal", lifecycle, renewal::run_key_rotation);
-    let desk = renewal::issuing_service::DeskSettings::from_config(config);
-    let renew_certificate =
-        move |service, job| renewal::issuing_service::poll_issuing_service(service, desk.clone(), job);
-    jobs.spawn("issuing service", lifecycle, renew_certificate);
+    jobs.spawn("issuing service", lifecycle, renewal::issuing_service::poll_issuing_service);
     jobs.spawn("certificate", lifecycle, renewal::certificate::watch_certificate);
 }
 

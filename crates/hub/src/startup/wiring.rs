@@ -29,6 +29,7 @@ use crate::ingest::{IngestService, Periods};
 use crate::jobs::JobFailures;
 use crate::lifecycle::LifecycleService;
 use crate::lifecycle::renewal::connection_keys;
+use crate::lifecycle::renewal::issuing_service::DeskSettings;
 use crate::log::audiences::AudienceKeyManager;
 use crate::log::event_spool::EventSpool;
 use crate::log::status::LogState;
@@ -105,7 +106,7 @@ pub(super) fn build_services(
     let (notes, seen_notes) = mpsc::channel(SEEN_NOTES_MAX);
     let ingest = build_ingest(config, &publisher, &withdrawals, &subjects)?;
     let sync = build_replicator(&publisher, &ingest, notes);
-    let lifecycle = build_lifecycle(&publisher, &sync, keys);
+    let lifecycle = build_lifecycle(&publisher, &sync, keys, DeskSettings::from_config(config));
 
     let (status, replication) = watch::channel(ReplicationStatus::default());
     let services = HubServices {
@@ -285,6 +286,7 @@ fn build_lifecycle(
     publisher: &Arc<Publisher>,
     sync: &Arc<Replicator>,
     keys: Arc<dyn KeyStore>,
+    desk: DeskSettings,
 ) -> Arc<LifecycleService> {
     Arc::new(LifecycleService {
         me: publisher.me(),
@@ -296,6 +298,7 @@ fn build_lifecycle(
         publisher: publisher.clone(),
         sync: sync.clone(),
         renewal: Default::default(),
+        desk,
     })
 }
 

@@ -187,10 +187,8 @@ tables! {
         Feature("notify/"),
         RowsReported("the value is the recipient of a queued message, and is deleted after delivery"),
         RolledBack("notifications sent after the backup may be sent a second time");
-    Proposals as "the officers' open proposals":
-        Feature("proposals/"),
-        RowsReported("the value is in a signed request, decision or roster proposal that every hub carries"),
-        Rebuilt("other hubs");
+    Proposals as "the officers' proposals that releases up to 0.5.0 carried":
+        Feature("proposals/"), RowsDeleted, Expendable;
     Reference as "catalogues of actors, malware and techniques, and operators' aliases":
         Feature("reference/"),
         RowsReported("import a corrected catalogue, or use `cresset reference alias reset`"),

@@ -3,7 +3,7 @@
 //! An account shows an API key, a bearer token or a client certificate. Public routes have limits of their own, so that anonymous
 //! clients cannot starve authenticated ones.
 //!
-//! Read-only keys, auditors, assistants and officers reach only the routes that are open to them.
+//! Read-only keys, auditors and assistants reach only the routes that are open to them.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
@@ -56,8 +56,6 @@ const ANONYMOUS_CONCURRENT_REQUESTS: usize = 2;
 const AUDITOR_TAGS: [&str; 3] = ["Server", "Accounts", "Records"];
 /// The OpenAPI tag of the routes for AI assistants.
 const ASSISTANT_TAG: &str = "Assistants";
-/// The OpenAPI tag of the routes for officers of the consortium.
-const OFFICER_TAG: &str = "Officers";
 
 pub(crate) struct Authenticator {
     accounts: Arc<Accounts>,
@@ -195,18 +193,9 @@ impl Authenticator {
             return Err(HttpError::forbidden("This is an assistant's account or token: it may only post to /mcp."));
         }
 
-        // Officers sign the consortium's member list. Only they may use the routes that exchange proposals for it,
-        // and they may use no others.
-        if self.scopes.is_for_officers(method, route) {
-            if identity.account.officer && identity.scope == KeyScope::Full {
-                return Ok(());
-            }
-            return Err(HttpError::forbidden(
-                "This route needs an account of the kind `officer`, and a key that is not read-only.",
-            ));
-        }
+        // Up to 0.5.0, hubs carried the officers' proposals. Their accounts are stored as auditors', but must not become such.
         if identity.account.officer {
-            return Err(HttpError::forbidden("This is an officer's account: it may only exchange proposals."));
+            return Err(HttpError::forbidden("Officers need no account any more: upgrade cresset-pki."));
         }
 
         // The ordinary case. This refuses, for example, a read-only key on a route that writes.
@@ -431,13 +420,12 @@ pub(crate) async fn limit_anonymous_requests(
 
 /// Route permissions, derived from the OpenAPI description so that restricted callers are denied by default. Read-only keys may
 /// call `GET` routes and those marked `x-only-reads`; auditors may call those tagged `Server`, `Accounts` or `Records`, and
-/// assistants those tagged `Assistants`. Officers may call those tagged `Officers`, which nobody else may.
+/// assistants those tagged `Assistants`.
 #[derive(Default)]
 pub struct RouteScopes {
     read_only: HashSet<String>,
     auditors: HashSet<String>,
     assistants: HashSet<String>,
-    officers: HashSet<String>,
 }
 
 impl RouteScopes {
@@ -454,9 +442,6 @@ impl RouteScopes {
                 if !tags.is_empty() && tags.iter().all(|tag| AUDITOR_TAGS.contains(&tag.as_str())) {
                     scopes.auditors.insert(route_key(method, path));
                 }
-                if tags == [OFFICER_TAG] {
-                    scopes.officers.insert(route_key(method, path));
-                }
                 if tags == [ASSISTANT_TAG] {
                     scopes.assistants.insert(route_key(method, path));
                 }
@@ -470,11 +455,6 @@ impl RouteScopes {
         let method = if *method == Method::HEAD { "GET" } else { method.as_str() };
         let is_in = |routes: &HashSet<String>| routes.contains(&route_key(method, &openapi::to_openapi_path(route)));
         (scope == KeyScope::Full || is_in(&self.read_only)) && (kind != ClientKind::Auditor || is_in(&self.auditors))
-    }
-
-    /// Whether a route is reserved for officers' accounts.
-    fn is_for_officers(&self, method: &Method, route: &str) -> bool {
-        self.officers.contains(&route_key(method.as_str(), route))
     }
 
     /// Whether an assistant's account may call a route.

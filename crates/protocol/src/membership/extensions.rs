@@ -23,6 +23,10 @@ const HISTORY_KEY: u64 = 1002;
 const HISTORY_GROUPS_KEY: u64 = 1003;
 const ROOT_KEY: u64 = 1004;
 const ROOT_ML_DSA_KEY: u64 = 1005;
+const APPROVERS_KEY: u64 = 1006;
+
+/// The officers who approved each new member, by its domain or name. An invited hub has none but the version's signers.
+pub type Approvers = Vec<(String, BTreeSet<String>)>;
 
 /// The extension fields of one roster version, except for its partners.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,6 +41,8 @@ pub struct RosterExtensions {
     pub root: Option<RootHandover>,
     /// The second signature of that consent, if the old root is hybrid.
     pub root_ml_dsa: Option<MlDsa87Signature>,
+    /// Who approved the members that this version admits.
+    pub approvers: Approvers,
     /// Fields that are malformed or belong to a later release, as encoded values by key.
     pub unknown: BTreeMap<u64, Vec<u8>>,
 }
@@ -80,6 +86,9 @@ impl RosterExtensions {
         });
         let root = take_valid_field(&mut unknown, ROOT_KEY, RootHandover::is_within_limits);
         let root_ml_dsa = take_valid_field(&mut unknown, ROOT_ML_DSA_KEY, |_: &MlDsa87Signature| true);
+        let approvers = take_valid_field::<Approvers>(&mut unknown, APPROVERS_KEY, |members| {
+            !members.is_empty() && members.iter().flat_map(|(_, roles)| roles).all(|role| is_role(role))
+        });
 
         Self {
             renewal,
@@ -87,6 +96,7 @@ impl RosterExtensions {
             history_groups: groups.unwrap_or_default(),
             root,
             root_ml_dsa,
+            approvers: approvers.unwrap_or_default(),
             unknown,
         }
     }
@@ -111,6 +121,9 @@ impl RosterExtensions {
         }
         if let Some(signature) = &self.root_ml_dsa {
             fields.insert(ROOT_ML_DSA_KEY, codec::encode(signature));
+        }
+        if !self.approvers.is_empty() {
+            fields.insert(APPROVERS_KEY, codec::encode(&self.approvers));
         }
 
         let mut entries = codec::map_entries(body)?;
@@ -189,6 +202,7 @@ mod tests {
             history_groups: BTreeSet::from([GroupId([3; 16])]),
             root: None,
             root_ml_dsa: Some([9; MlDsa87Signature::LEN].into()),
+            approvers: vec![("hub.example".to_owned(), BTreeSet::from(["officer-1".to_owned()]))],
             unknown: BTreeMap::from([(2000, vec![0x01])]),
         };
         let body = fields.append_to(&BODY).unwrap();

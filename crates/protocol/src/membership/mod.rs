@@ -9,6 +9,7 @@ pub mod draft;
 pub mod enrolment;
 pub mod extensions;
 pub mod group;
+pub mod invitation;
 pub mod officer_offer;
 pub mod packet;
 pub mod proposals;

@@ -63,6 +63,8 @@ impl PartKind {
     pub const RECOVERY: Self = Self(13);
     /// A key holder's proof that an offline token still works.
     pub const TOKEN_CHECK: Self = Self(14);
+    /// An officer's invitation to a hub, without its secret.
+    pub const INVITATION: Self = Self(15);
     /// The certificates of a new root.
     pub const ROOT_OFFER: Self = Self(20);
     /// The old root's consent to a new root.

@@ -1,13 +1,13 @@
-//! The consortium id in digits, to be read over a telephone (`protocol-spec/05-membership.md` section 15).
+//! The consortium id, or an invited hub's code, in digits to be read over a telephone (`protocol-spec/05-membership.md` section 15).
 //!
-//! Sixteen groups of six digits. Each encodes 16 bits and a check digit over its position and value, so that an error can point to
+//! Each group of six digits encodes 16 bits and a check digit over its position and value, so that an error can point to
 //! the group that was misheard or omitted.
 
 use thiserror::Error;
 
 use crate::ids::ConsortiumId;
 
-const GROUPS: usize = 16;
+const CODE_BYTES: usize = 16;
 const GROUP_DIGITS: usize = 6;
 
 /// Operation table of Damm's check digit: finds every single wrong digit and every swap of two neighbours.
@@ -26,8 +26,21 @@ const DAMM: [[u8; 10]; 10] = [
 
 /// The groups of an id, in the order in which they are read.
 pub fn spoken_groups(id: &ConsortiumId) -> Vec<String> {
-    let (values, _) = id.as_bytes().as_chunks::<2>();
-    (1..).zip(values).map(|(place, value)| format_group(place, u16::from_be_bytes(*value))).collect()
+    format_groups(id.as_bytes())
+}
+
+/// The code of an invited hub: the first 128 bits of its request's digest.
+pub fn format_code(request_digest: &[u8; 32]) -> String {
+    format_groups(request_digest.split_at(CODE_BYTES).0).join(" ")
+}
+
+/// Whether `text` is the code of this request.
+///
+/// # Errors
+/// A group was misheard or mistyped.
+pub fn is_code_of(text: &str, request_digest: &[u8; 32]) -> Result<bool, SpokenIdError> {
+    let code = read_groups(&remove_separators(text))?;
+    Ok(code.len() == CODE_BYTES && request_digest.starts_with(&code))
 }
 
 /// Parses a consortium id from hexadecimal (either case) or digit groups, ignoring whitespace and hyphens.
@@ -35,24 +48,37 @@ pub fn spoken_groups(id: &ConsortiumId) -> Vec<String> {
 /// # Errors
 /// [`SpokenIdError`] names the group that is wrong.
 pub fn read_consortium_id(text: &str) -> Result<ConsortiumId, SpokenIdError> {
-    let compact: String = text.chars().filter(|c| !c.is_whitespace() && *c != '-').collect();
+    let compact = remove_separators(text);
     if let Ok(id) = ConsortiumId::from_hex(&compact.to_ascii_lowercase()) {
         return Ok(id);
     }
 
+    let id = read_groups(&compact)?;
+    ConsortiumId::try_from(id.as_slice()).map_err(|_| SpokenIdError::Length(id.len() / 2))
+}
+
+fn remove_separators(text: &str) -> String {
+    text.chars().filter(|c| !c.is_whitespace() && *c != '-').collect()
+}
+
+fn read_groups(compact: &str) -> Result<Vec<u8>, SpokenIdError> {
     if compact.is_empty() || !compact.bytes().all(|digit| digit.is_ascii_digit()) {
         return Err(SpokenIdError::NotAnId);
     }
 
-    let mut id = Vec::with_capacity(2 * GROUPS);
+    let mut bytes = Vec::new();
     for (place, digits) in (1..).zip(compact.as_bytes().chunks(GROUP_DIGITS)) {
         let text = std::str::from_utf8(digits).unwrap_or_default();
         let value = text.get(..GROUP_DIGITS - 1).and_then(|value| value.parse::<u16>().ok());
         let value = value.filter(|value| format_group(place, *value) == text).ok_or(SpokenIdError::Group(place))?;
-        id.extend(value.to_be_bytes());
+        bytes.extend(value.to_be_bytes());
     }
+    Ok(bytes)
+}
 
-    ConsortiumId::try_from(id.as_slice()).map_err(|_| SpokenIdError::Length(id.len() / 2))
+fn format_groups(bytes: &[u8]) -> Vec<String> {
+    let (values, _) = bytes.as_chunks::<2>();
+    (1..).zip(values).map(|(place, value)| format_group(place, u16::from_be_bytes(*value))).collect()
 }
 
 /// Formats `value` as five digits plus a check digit, which also covers the group's position.
@@ -81,6 +107,8 @@ pub enum SpokenIdError {
 mod tests {
     use super::*;
 
+    const GROUPS: usize = 16;
+
     fn id() -> ConsortiumId {
         ConsortiumId::from_hex("da5452a19a678bfb8eb28af909d56b5a7e961256de804e3cd73c2fd616b75756").unwrap()
     }
@@ -96,6 +124,15 @@ mod tests {
         for text in [groups.join(" "), groups.concat(), groups.join("-\n"), hex, upper] {
             assert_eq!(read_consortium_id(&text), Ok(id()), "{text}");
         }
+    }
+
+    #[test]
+    fn only_the_whole_code_matches() {
+        let code = format_code(&id().0);
+        assert_eq!(code, spoken_groups(&id())[..8].join(" "));
+        assert_eq!(is_code_of(&code, &id().0), Ok(true));
+        assert_eq!(is_code_of(&code[..6], &id().0), Ok(false));
+        assert_eq!(is_code_of(&code, &[0; 32]), Ok(false));
     }
 
     /// What goes wrong on a telephone: another digit, neighbours swapped, a group twice, left out or in another place.

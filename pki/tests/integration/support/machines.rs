@@ -75,43 +75,16 @@ impl Machines {
         (hub, shown + &rest)
     }
 
-    /// Stands for `cresset hub recover --new-token`: writes a request after a `change`, and returns it with the new keys.
+    /// Writes and counts a recovery request.
     pub(crate) fn write_recovery(
         &mut self,
         old: &Hub,
         name: &str,
         change: impl FnOnce(&mut RecoveryBody),
     ) -> (Hub, RecoveryRequest) {
-        let mut new = self.consortium.hub_named(name, old.body.country.as_str(), self.now());
-        new.body.hub = old.body.hub;
-        new.body.encryption_keys[0].period = KeyPeriod(100);
-        let keys = new.body.clone();
-        let log = LogManifest::decode(&keys.log_manifest).unwrap().into_value().keys;
-        let mut body = RecoveryBody::new(
-            keys.consortium,
-            keys.hub,
-            keys.created,
-            keys.tls_key,
-            keys.authentication_key,
-            log,
-            keys.pq,
-        )
-        .with_encryption_keys(keys.encryption_keys);
-        change(&mut body);
-
-        let names = HubKeyNames::standard().unwrap();
-        let message = body.signing_bytes();
-        let request = body.with_possession(PossessionProofs {
-            tls: new.store.sign_p384(&names.tls, &message).unwrap(),
-            authentication: new.store.sign_ml_dsa_65(&names.authentication, &message).unwrap(),
-            log: LogSignatures {
-                p384: new.store.sign_p384(&names.log_p384, &message).unwrap(),
-                ml_dsa_65: new.store.sign_ml_dsa_65(&names.log_ml_dsa, &message).unwrap(),
-            },
-        });
-        fs::write(self.consortium.path(name), request.to_bytes()).unwrap();
+        let written = self.consortium.write_recovery(old, name, self.now(), change);
         self.hub_wrote(name);
-        (new, request)
+        written
     }
 
     /// Runs a command, answers every question with yes, and returns stdout and stderr.
@@ -212,5 +185,46 @@ impl Machines {
         let entries = [directory.join("exchange"), directory].into_iter().flat_map(|path| fs::read_dir(path).unwrap());
         let paths = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
         paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+    }
+}
+
+impl Consortium {
+    /// Stands for `cresset hub recover --new-token`: writes a request after a `change`, and returns it with the new keys.
+    pub(crate) fn write_recovery(
+        &self,
+        old: &Hub,
+        name: &str,
+        created: UnixSeconds,
+        change: impl FnOnce(&mut RecoveryBody),
+    ) -> (Hub, RecoveryRequest) {
+        let mut new = self.hub_named(name, old.body.country.as_str(), created);
+        new.body.hub = old.body.hub;
+        new.body.encryption_keys[0].period = KeyPeriod(100);
+        let keys = new.body.clone();
+        let log = LogManifest::decode(&keys.log_manifest).unwrap().into_value().keys;
+        let mut body = RecoveryBody::new(
+            keys.consortium,
+            keys.hub,
+            keys.created,
+            keys.tls_key,
+            keys.authentication_key,
+            log,
+            keys.pq,
+        )
+        .with_encryption_keys(keys.encryption_keys);
+        change(&mut body);
+
+        let names = HubKeyNames::standard().unwrap();
+        let message = body.signing_bytes();
+        let request = body.with_possession(PossessionProofs {
+            tls: new.store.sign_p384(&names.tls, &message).unwrap(),
+            authentication: new.store.sign_ml_dsa_65(&names.authentication, &message).unwrap(),
+            log: LogSignatures {
+                p384: new.store.sign_p384(&names.log_p384, &message).unwrap(),
+                ml_dsa_65: new.store.sign_ml_dsa_65(&names.log_ml_dsa, &message).unwrap(),
+            },
+        });
+        fs::write(self.path(name), request.to_bytes()).unwrap();
+        (new, request)
     }
 }

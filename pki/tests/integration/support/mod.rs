@@ -2,6 +2,7 @@
 
 pub(crate) mod forger;
 pub(crate) mod machines;
+pub(crate) mod service;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -114,6 +115,10 @@ impl Consortium {
 
     /// Like `hub`, with an explicit name, for a country with several hubs.
     pub(crate) fn hub_named(&self, name: &str, country: &str, created: UnixSeconds) -> Hub {
+        self.hub_with_domain(name, &format!("{name}.hub.example"), country, created)
+    }
+
+    pub(crate) fn hub_with_domain(&self, name: &str, domain: &str, country: &str, created: UnixSeconds) -> Hub {
         let store = FileKeyStore::open(self.path(&format!("hub-{name}"))).unwrap();
         let names = HubKeyNames::standard().unwrap();
         let tls_key = store.generate_p384(&names.tls).unwrap();
@@ -122,7 +127,7 @@ impl Consortium {
             p384: store.generate_p384(&names.log_p384).unwrap(),
             ml_dsa_65: store.generate_ml_dsa_65(&names.log_ml_dsa).unwrap(),
         };
-        let domain = format!("{name}.hub.example");
+        let domain = domain.to_owned();
         let hub = HubId(random_bytes().unwrap());
         let manifest = LogManifest {
             consortium: self.id(),

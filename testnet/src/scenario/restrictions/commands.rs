@@ -21,7 +21,6 @@ pub(crate) const TABLES: &[&str] = &[
     include_str!("../../../../crates/features/matching/commands.toml"),
     include_str!("../../../../crates/features/misp/commands.toml"),
     include_str!("../../../../crates/features/notify/commands.toml"),
-    include_str!("../../../../crates/features/proposals/commands.toml"),
     include_str!("../../../../crates/features/report/commands.toml"),
     include_str!("../../../../crates/features/siem/commands.toml"),
     include_str!("../../../../crates/features/taxii/commands.toml"),

@@ -19,7 +19,6 @@ use crate::token;
 use crate::topology::{NETWORK, Topology, pin_file};
 
 pub(super) const DEADLINE: Duration = Duration::from_secs(120);
-/// The hub at which the officers have their accounts.
 pub(super) const AUSTRIA: usize = 0;
 /// What a hub logs when it has verified a new certificate and presents it.
 const IN_USE: &str = "the certificate is in use";
@@ -128,7 +127,7 @@ impl<'a> Consortium<'a> {
         Ok(consortium)
     }
 
-    /// Starts the issuing service and the first `count` hubs with `roster`, and connects the officers.
+    /// Starts the issuing service and the first `count` hubs with `roster`.
     fn start_unpacked_hubs_and_issuer(&mut self, count: usize, roster: &Path) -> Result<()> {
         self.start_issuing_service()?;
         for n in 0..count {
@@ -136,10 +135,7 @@ impl<'a> Consortium<'a> {
         }
         self.network.wait_until_connected()?;
 
-        for officer in &self.officers {
-            self.create_account_and_connect_officer(officer, officer.role)?;
-        }
-        self.check_and_print_task_effort("Set up working directories, the issuing service and accounts", 12, 11)
+        self.check_and_print_task_effort("Set up working directories and the issuing service", 6, 5)
     }
 
     /// Gives an unpacked hub the new `roster`, and restarts it on this network.
@@ -155,7 +151,7 @@ impl<'a> Consortium<'a> {
         self.network.start_stopped_hub(n)
     }
 
-    /// Admits the first `count` hubs. They join by file, because no hub runs that could carry their requests.
+    /// Admits the first `count` hubs. They join by file.
     pub(super) fn admit_first_hubs(&mut self, count: usize) -> Result<()> {
         self.create_and_approve_first_requests(count)?;
         for n in 0..count {
@@ -163,10 +159,7 @@ impl<'a> Consortium<'a> {
             self.network.start_stopped_hub(n)?;
         }
         self.wait_for_next_roster()?;
-        self.check_and_print_task_effort("Admit the first hubs", 2 * count + 4, 2 * count + 3)?;
-
-        self.officers.iter().try_for_each(|officer| self.create_account_and_connect_officer(officer, officer.role))?;
-        self.check_and_print_task_effort("Connect the officers to a hub", 6, 6)
+        self.check_and_print_task_effort("Admit the first hubs", 2 * count + 4, 2 * count + 3)
     }
 
     /// Has the first `count` hubs request their enrolment, and the officers approve it.
@@ -203,7 +196,6 @@ impl<'a> Consortium<'a> {
         self.work.run_pki(second, &format!("continue --evidence {act}"))?;
         self.work.run_pki(first, "continue")?;
         self.wait_for_next_roster()?;
-        self.await_roster_at_issuing_service()?;
 
         let hub = self.network.hub(n);
         let report =
@@ -213,15 +205,6 @@ impl<'a> Consortium<'a> {
         self.check_and_print_task_effort("Join", 5, 1)?;
 
         self.check_recovery_key(n, report)
-    }
-
-    /// Waits until the issuing service has the newest roster: it certifies only hubs that its roster lists.
-    fn await_roster_at_issuing_service(&mut self) -> Result<()> {
-        let accepted = format!("roster accepted version={}\n", self.roster_version);
-        let log = self.issuing.directory.join("desk.log");
-        self.network.wait_for(AUSTRIA, "the issuing service to get the roster", DEADLINE, |_| {
-            Ok(fs::read_to_string(&log)?.contains(&accepted).then_some(()))
-        })
     }
 
     /// Checks that hub `n` accepts the recovery key that its enrolment `report` names, and rejects another hub's.
@@ -241,32 +224,21 @@ impl<'a> Consortium<'a> {
             for &n in hubs {
                 this.work.run_as_operator(this.network.hub(n), &renew)?;
             }
-            this.network.wait_for(AUSTRIA, "the requests to reach the officers' hub", DEADLINE, |hub| {
-                let proposals: Value = hub.run_json(&["roster", "proposals"])?;
-                Ok((proposals["waiting"].to_string().matches("New keys of").count() >= hubs.len()).then_some(()))
-            })?;
             this.sign_pending_changes()
         })?;
         let countries: Vec<_> = hubs.iter().map(|n| self.topology.hubs[*n].country.as_str()).collect();
         self.check_and_print_task_effort(&format!("Rotate all keys of {}", countries.join(", ")), hubs.len() + 2, 0)
     }
 
-    /// Rotates the keys of hub `n` with the officers and the issuing service offline, so that the roster reaches
+    /// Rotates the keys of hub `n` with the issuing service stopped, so that the roster reaches
     /// the hubs only through `enrol finish`.
     pub(super) fn rotate_keys_by_file(&mut self, n: usize) -> Result<()> {
-        let address = self.officers_hub_url();
         self.stop_issuing_service()?;
-        for officer in &self.officers[..2] {
-            self.work.run_pki(officer, &format!("connect {address} --forget"))?;
-        }
-        self.check_and_print_task_effort("Disconnect two officers", 2, 0)?;
-
         self.trigger_and_await_new_certificates(&[n], |this| this.carry_renewal_by_file(n))?;
         self.check_and_print_task_effort("Rotate a hub's keys by file", 5, 4)?;
 
         self.start_issuing_service()?;
-        self.officers[..2].iter().try_for_each(|officer| self.connect_officer_to_hub(officer))?;
-        self.check_and_print_task_effort("Connect them and start the issuing service again", 3, 2)
+        self.check_and_print_task_effort("Start the issuing service again", 1, 0)
     }
 
     /// Carries a renewal request of hub `n` to the officers and the issuing CA, and their answer back.
@@ -297,9 +269,8 @@ impl<'a> Consortium<'a> {
         self.work.pass_packet(&[&successor, first])?;
         self.work.run_pki(third, "continue")?;
         self.wait_for_next_roster()?;
-        self.create_account_and_connect_officer(&successor, "successor")?;
         self.officers[1] = successor;
-        self.check_and_print_task_effort("Replace an officer", 6, 4)?;
+        self.check_and_print_task_effort("Replace an officer", 4, 2)?;
         self.make_replacement_final()
     }
 
@@ -406,28 +377,10 @@ impl<'a> Consortium<'a> {
         )
     }
 
-    fn create_account_and_connect_officer(&self, officer: &Person, account: &str) -> Result<()> {
-        let hub = self.network.hub(AUSTRIA);
-        let line = format!("--json account add {account} --kind officer --organisation Consortium");
-        let added: Value = serde_json::from_slice(&self.work.run_as_operator(hub, &line)?)?;
-        let key = hub.site.directory.join("account.key");
-        fs::write(&key, added["key"].as_str().context("`account add` printed no key")?)?;
-        self.work.deliver_file(&key, &officer.directory)?;
-        self.connect_officer_to_hub(officer)
-    }
-
-    fn connect_officer_to_hub(&self, officer: &Person) -> Result<()> {
-        let certificate =
-            self.work.deliver_file(&self.topology.hubs[AUSTRIA].api_certificate_path(), &officer.directory)?;
-        self.work
-            .run_pki(officer, &format!("connect {} --key-file account.key --ca {certificate}", self.officers_hub_url()))
-    }
-
-    fn officers_hub_url(&self) -> String {
-        format!("https://127.0.0.1:{}", self.topology.hubs[AUSTRIA].national_port)
-    }
-
     fn wait_for_next_roster(&mut self) -> Result<()> {
+        // Hubs ask the issuing service once a minute, by the shifted clock.
+        self.programs.clock.as_ref().context("the clock is not shifted")?.advance_one_log_time_slot()?;
+
         self.roster_version += 1;
         let version = self.roster_version;
         for n in self.network.running_hubs() {

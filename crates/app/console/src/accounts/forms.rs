@@ -65,7 +65,7 @@ impl AccountRow {
             organisation: account.organisation.name.clone(),
             kind: describe_kind(account),
             rights: match account.kind {
-                ClientKind::Auditor if account.officer => "proposals only".to_owned(),
+                ClientKind::Auditor if account.officer => "nothing".to_owned(),
                 ClientKind::Auditor => "logs only".to_owned(),
                 _ => format_rights(account),
             },

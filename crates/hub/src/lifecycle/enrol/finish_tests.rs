@@ -98,7 +98,7 @@ fn order() -> EnrolmentParams {
         jurisdiction: Country::parse("AT").unwrap(),
         domain: DOMAIN.into(),
         endpoints: vec!["at.hub.example:7443".parse().unwrap()],
-        designation: build_designation_evidence(b"the act"),
+        evidence: vec![build_designation_evidence(b"the act")],
         recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
     }
 }

@@ -173,8 +173,8 @@ pub struct EnrolmentParams {
     pub domain: String,
     /// Where other hubs reach it.
     pub endpoints: Vec<Endpoint>,
-    /// The digest of the act that designates it.
-    pub designation: VettingEvidence,
+    /// The digests of the act that designates it, and of its invitation if it has one.
+    pub evidence: Vec<VettingEvidence>,
     /// The public half of its offline recovery key.
     pub recovery_key: EncryptionPublicKey,
 }
@@ -239,7 +239,7 @@ pub(crate) fn build_request_with_key_supply(
 
         // How the post-quantum keys are protected, and the evidence that the state has designated this hub.
         pq: keys.pq_custody(),
-        evidence: vec![params.designation],
+        evidence: params.evidence,
     };
 
     // Each key signs the body, which proves to the officers that this hub holds it.

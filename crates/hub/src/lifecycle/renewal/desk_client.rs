@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cresset_network::proxy::{self, Proxy, ProxyError};
+use cresset_policy::bundle::BUNDLE_BYTES_MAX;
 use cresset_protocol::codec;
 use cresset_protocol::ids::RosterVersion;
 use cresset_protocol::limits::{
@@ -10,6 +11,7 @@ use cresset_protocol::limits::{
     ROSTER_FILE_ROSTERS_MAX, ROSTER_FRAME_BYTES_MAX,
 };
 use cresset_protocol::membership::chain::RosterFile;
+use cresset_protocol::membership::invitation::{JoinMessage, JoinProgress};
 use cresset_protocol::membership::renewal::RenewalRequest;
 use cresset_protocol::membership::roster::SignedRoster;
 use cresset_protocol::membership::welcome::CertificateDer;
@@ -116,6 +118,27 @@ impl DeskClient {
         codec::decode(&body, CERTIFICATES_BYTES_MAX).map_err(|_| DeskError::InvalidResponse)
     }
 
+    /// Leaves an invited hub's request for the officers, unless it is there already, and asks how far they are.
+    pub async fn post_join_request(&self, message: &JoinMessage) -> Result<JoinProgress, DeskError> {
+        let body = self.send_request(Method::POST, "/v1/join", codec::encode(message), STATUS_BYTES_MAX).await?;
+        codec::decode(&body, STATUS_BYTES_MAX).map_err(|_| DeskError::InvalidResponse)
+    }
+
+    /// Leaves a request for new keys for the officers.
+    pub(super) async fn post_renewal(&self, request: Vec<u8>) -> Result<(), DeskError> {
+        self.send_request(Method::POST, "/v1/renewal", request, STATUS_BYTES_MAX).await.map(drop)
+    }
+
+    /// Shows that this hub still has its keys.
+    pub(super) async fn check_in(&self, request: &RenewalRequest) -> Result<(), DeskError> {
+        self.send_request(Method::POST, "/v1/check-in", request.to_bytes(), STATUS_BYTES_MAX).await.map(drop)
+    }
+
+    /// The policy bundle of the service's newest roster, or nothing if the service lacks it.
+    pub(super) async fn fetch_policy(&self, request: &RenewalRequest) -> Result<Vec<u8>, DeskError> {
+        self.send_request(Method::POST, "/v1/policy", request.to_bytes(), BUNDLE_BYTES_MAX).await
+    }
+
     pub(super) async fn fetch_revocation_list(&self) -> Result<Vec<u8>, DeskError> {
         self.send_request(Method::GET, "/v1/crl", Vec::new(), REVOCATION_LIST_BYTES_MAX).await
     }
@@ -181,7 +204,7 @@ pub enum DeskError {
     #[error("the response is malformed, truncated or too long")]
     InvalidResponse,
     /// The server does not have the route.
-    #[error("the server is not an issuing service of release 0.5.0 or later")]
+    #[error("the server is not an issuing service, or runs an earlier release")]
     NotFound,
     /// The service refused.
     #[error("the request was rejected with status {status}: \"{message}\"")]
@@ -193,7 +216,7 @@ pub enum DeskError {
     },
 }
 
-/// Whether the issuing service worked when the hub last called it, which it does at least daily.
+/// Whether the issuing service worked when the hub last called it, which it does every minute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeskProbe {
     /// The service's `HOST:PORT`.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use cresset_network::transport::spki_digest;
+use cresset_policy::PolicyBundle;
 use cresset_protocol::ids::{RosterVersion, SECONDS_PER_DAY, SpkiDigest, UnixSeconds};
 use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::roster::{Endpoint, HubStatus};
@@ -21,22 +22,22 @@ use super::connection_keys::ConnectionKeys;
 use super::desk_client::{DeskClient, DeskError, DeskProbe, DeskStatus};
 use super::{RenewalError, request};
 use crate::config::{HubConfig, HubNetworkConfig};
+use crate::error::ServiceError;
 use crate::jobs::{Job, Next, Wake};
 use crate::lifecycle::LifecycleService;
 use crate::membership::MembershipError;
 use crate::membership::long_file::take_message;
 use crate::membership::revocation::{self, RevocationError};
+use crate::policy;
 use crate::state::data_dir::DataDirError;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Short even after months of failures, because the hub may be cut off until the service returns.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-const PROBE_SECONDS: u64 = SECONDS_PER_DAY;
-/// The period while a peer is not connected: it may use a key from a roster that this hub has missed.
-const PEER_MISSING_PROBE_SECONDS: u64 = 300;
+/// The officers leave each new roster at the service, so this is how long it takes to come into force.
+const PROBE_SECONDS: u64 = 60;
 
 /// The settings that decide where and how the hub calls the issuing service.
-#[derive(Clone)]
 pub(crate) struct DeskSettings {
     configured: Option<String>,
     network: HubNetworkConfig,
@@ -67,11 +68,28 @@ impl DeskSettings {
     }
 }
 
+/// Leaves a request for new keys at the issuing service, where the officers fetch it.
+pub async fn submit_renewal(lifecycle: &LifecycleService, request: Vec<u8>) -> Result<(), ServiceError> {
+    let settings = &lifecycle.desk;
+    let roster = lifecycle.membership.snapshot().roster.clone();
+    let listed = roster.extensions().desk();
+
+    let post = async {
+        settings.check_network(listed)?;
+        let address = settings.address(listed).ok_or(IssuerError::Absent)?;
+        Ok(DeskClient::new(&address, &settings.network)?.post_renewal(request).await?)
+    };
+    post.await.map_err(|error: IssuerError| {
+        ServiceError::usage_error(format!("cannot leave the request at the issuing service: {error}"))
+            .with_hint("repeat `cresset hub renew` with `--out FILE`, and send that file to an officer")
+    })
+}
+
 /// Keeps in touch with the service that issues this hub's TLS certificate. Calls it at the start, when the
-/// membership changes, daily, and after a failure until a call succeeds.
+/// membership changes, every minute, and after a failure until a call succeeds.
 ///
 /// These calls renew the certificate before it expires, without an operator.
-pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, settings: DeskSettings, job: Job<'_>) {
+pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, job: Job<'_>) {
     let mut job = job.watching(lifecycle.membership.subscribe());
     let mut pause = PAUSE_MIN;
     let mut last_success = None::<UnixSeconds>;
@@ -79,8 +97,8 @@ pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, setti
     loop {
         // The wall clock counts, since it is the one by which certificates expire.
         let now = lifecycle.log.now();
-        if is_issuer_poll_due(&lifecycle, last_success, now) {
-            let succeeded = sync_and_record_outcome(&lifecycle, &settings).await;
+        if last_success.is_none_or(|at| now.0.abs_diff(at.0) >= PROBE_SECONDS) {
+            let succeeded = sync_and_record_outcome(&lifecycle).await;
             last_success = if succeeded { Some(now) } else { None };
         }
         if last_success.is_some() {
@@ -97,15 +115,9 @@ pub(crate) async fn poll_issuing_service(lifecycle: Arc<LifecycleService>, setti
     }
 }
 
-/// Whether the service should be called again. That is more often while a peer is missing.
-fn is_issuer_poll_due(lifecycle: &LifecycleService, last_success: Option<UnixSeconds>, now: UnixSeconds) -> bool {
-    let is_peer_missing = lifecycle.network.peers().len() + 1 < lifecycle.membership.snapshot().active_hubs().len();
-    let period = if is_peer_missing { PEER_MISSING_PROBE_SECONDS } else { PROBE_SECONDS };
-    last_success.is_none_or(|at| now.0.abs_diff(at.0) >= period)
-}
-
 /// Calls the service, if there is one, and records the result. Returns false after a failure.
-async fn sync_and_record_outcome(lifecycle: &LifecycleService, settings: &DeskSettings) -> bool {
+async fn sync_and_record_outcome(lifecycle: &LifecycleService) -> bool {
+    let settings = &lifecycle.desk;
     let roster = lifecycle.membership.snapshot().roster.clone();
     let listed = roster.extensions().desk();
     let address = match settings.address(listed) {
@@ -161,10 +173,37 @@ async fn sync_rosters_certificate_and_revocations(
         status = client.fetch_status().await?;
     }
 
+    // Peers supply the bundle too, and a service of release 0.5.0 has neither route.
+    if let Err(error) = check_in_and_fetch_policy(lifecycle, &client).await {
+        tracing::debug!(%error, "cannot check in at the issuing service");
+    }
+
     let certificate_result = renew_certificate_if_due(lifecycle, &client, &status).await;
     let revocation_result = update_revocation_list(lifecycle, &client).await;
 
     roster_result.and(certificate_result).and(revocation_result)
+}
+
+/// Signs a call, from which officers can tell that a request to recover this hub is forged. Also fetches the roster's
+/// policy bundle if it is missing, because the hub releases nothing without it.
+async fn check_in_and_fetch_policy(
+    lifecycle: &LifecycleService,
+    client: &DeskClient,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let request = block_in_place(|| request::build_membership_proof(lifecycle))?;
+    client.check_in(&request).await?;
+
+    let service = lifecycle.publisher.policy();
+    let Some(named) = lifecycle.membership.snapshot().roster.body().policy else { return Ok(()) };
+    if block_in_place(|| policy::is_bundle_stored(service, &named))? {
+        return Ok(());
+    }
+
+    let bundle = PolicyBundle::from_bytes(&client.fetch_policy(&request).await?)?;
+    if bundle.digest() == named {
+        block_in_place(|| policy::import_bundle(service, &bundle))?;
+    }
+    Ok(())
 }
 
 fn has_same_rosters(lifecycle: &LifecycleService, status: &DeskStatus) -> bool {
@@ -232,11 +271,16 @@ async fn renew_certificate_if_due(
 
 async fn update_revocation_list(lifecycle: &LifecycleService, client: &DeskClient) -> Result<(), IssuerError> {
     let list = client.fetch_revocation_list().await?;
+    if *lifecycle.renewal.imported_list.lock() == list {
+        return Ok(());
+    }
+
     match block_in_place(|| revocation::import_list(&lifecycle.membership, &list, lifecycle.log.now())) {
         // An operator may have imported a newer list.
-        Ok(_) | Err(RevocationError::Older) => Ok(()),
-        Err(error) => Err(IssuerError::List(error)),
+        Ok(_) | Err(RevocationError::Older) => *lifecycle.renewal.imported_list.lock() = list,
+        Err(error) => return Err(IssuerError::List(error)),
     }
+    Ok(())
 }
 
 /// The hub's keys, if a certificate is due: after two thirds of its lifetime, or at once for a new key or a new `issuer` (the
@@ -267,12 +311,12 @@ fn is_certificate_due(
     let chain = lifecycle.log.data_dir.load_certificates()?.chain;
     let validity = chain.first().and_then(|leaf| CertificateValidity::from_der(leaf));
     let own_issuer = chain.get(1).map(|der| HEXLOWER.encode(digest(&SHA256, der).as_ref()));
-    // Look a day ahead, or the daily call could be up to a day late.
-    let next_call = UnixSeconds(lifecycle.log.now().0.saturating_add(PROBE_SECONDS));
+    // A day ahead, so that the certificate is new before the hub would warn of its age.
+    let tomorrow = UnixSeconds(lifecycle.log.now().0.saturating_add(SECONDS_PER_DAY));
 
     let has_new_key = keys.next_tls.is_some() || !keys.is_certified;
     let has_new_issuer = issuer.is_some_and(|issuer| own_issuer.as_deref() != Some(issuer));
-    Ok(has_new_key || has_new_issuer || validity.is_none_or(|validity| validity.is_renewal_due(next_call)))
+    Ok(has_new_key || has_new_issuer || validity.is_none_or(|validity| validity.is_renewal_due(tomorrow)))
 }
 
 /// Stores a new chain if peers will accept it, it is for the requested key, and it lasts as long as the current one. An attacker on
@@ -323,6 +367,8 @@ enum IssuerError {
         "it is on the network `{0}`, which is not in [network] networks; set [certificate] desk to an address that this hub reaches"
     )]
     OtherNetwork(String),
+    #[error("the consortium has none")]
+    Absent,
     #[error("it serves another consortium")]
     OtherConsortium,
     #[error("it reports \"{0}\"")]

@@ -27,6 +27,7 @@ use crate::membership::MembershipSnapshot;
 
 pub use self::desk_client::DeskProbe;
 pub use error::RenewalError;
+pub use issuing_service::submit_renewal;
 pub use state::RenewalState;
 
 const LOOK_PERIOD: Duration = Duration::from_secs(5);

@@ -20,6 +20,8 @@ pub struct RenewalState {
     /// Signals that the data directory has a new certificate.
     pub(crate) new_certificate: Notify,
     pub(super) desk: Mutex<Option<DeskProbe>>,
+    /// The issuing service's last revocation list, so that it is not stored again every minute.
+    pub(super) imported_list: Mutex<Vec<u8>>,
 }
 
 impl RenewalState {

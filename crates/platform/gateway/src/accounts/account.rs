@@ -94,7 +94,7 @@ pub struct Account {
     /// Restricts the account to the routes for AI assistants, because only those limit what may be sent to a model.
     #[cbor(n(17), skip_if = "Not::not")]
     pub assistant: bool,
-    /// Restricts the account to the officers' route. Its client kind is that of an auditor, to which policy gives no content.
+    /// An officer's account from a release up to 0.5.0, which opens no route. Its client kind is that of an auditor, to which policy gives no content.
     #[cbor(n(18), skip_if = "Not::not")]
     pub officer: bool,
     /// Whether an operator has asked for arrival times: see [`Account::has_arrival_times`].

@@ -28,8 +28,6 @@ use super::{
 use crate::hub_info::HubInfo;
 
 const KEY_DAYS_MAX: u64 = 730;
-/// An officer may need the key only once a year, and it can neither sign nor read content.
-const OFFICER_KEY_DAYS_MAX: u64 = 5_500;
 /// How long old keys stay valid after a rotation, so that nobody is locked out while the new one is deployed.
 const OVERLAP_S: u64 = 14 * SECONDS_PER_DAY;
 
@@ -139,9 +137,8 @@ impl AccountAdmin {
                 days,
             } => {
                 // The account starts with one API key: `key` is the secret for the user, and `entry` is what we
-                // store. Officers, who sign the consortium's member list, may have longer-lived keys.
-                let officer = kind == AccountKind::Officer;
-                let (key, entry) = generate_key(now, compute_key_expiry(now, days, officer)?, to_key_scope(read_only))?;
+                // store.
+                let (key, entry) = generate_key(now, compute_key_expiry(now, days)?, to_key_scope(read_only))?;
                 let organisation = resolve_organisation(organisation, kind, &accounts.snapshot())?;
                 let locale = LocaleChoice::resolve(&accounts.catalogues(), language.as_deref(), time_zone.as_deref())?;
 
@@ -157,7 +154,6 @@ impl AccountAdmin {
                     alerts: alerts.then_some(true),
                     subject,
                     assistant,
-                    officer,
                     arrival_times,
                     stix_version,
                     language: locale.language,
@@ -170,8 +166,7 @@ impl AccountAdmin {
             // Rotate the key. The old keys stay valid for a grace period, unless `at_once` is set.
             AccountRequest::Key { account, days, at_once, read_only } => {
                 let id = parse_account_id(&account)?;
-                let officer = accounts.snapshot().get(&id).is_some_and(|account| account.officer);
-                let (key, entry) = generate_key(now, compute_key_expiry(now, days, officer)?, to_key_scope(read_only))?;
+                let (key, entry) = generate_key(now, compute_key_expiry(now, days)?, to_key_scope(read_only))?;
                 let changed =
                     accounts.update_account(&id, |account| add_key_and_expire_old(account, entry, now, at_once))?;
                 ("given a new key", changed, Some(key))
@@ -259,7 +254,6 @@ fn check_requested_rights(request: &AccountRequest) -> Result<()> {
         administers,
         alerts,
         assistant,
-        read_only,
         ..
     } = *request
     else {
@@ -273,13 +267,11 @@ fn check_requested_rights(request: &AccountRequest) -> Result<()> {
         ));
     }
 
-    // Officers (who sign the member list) and auditors oversee the exchange. They neither write content, nor get the
+    // Auditors oversee the exchange. They neither write content, nor get the
     // rights that unlock restricted content: clearance, need to know, and sharing groups.
     let has_content_rights = publishes || contributes || cleared || need_to_know || !groups.is_empty();
-    if kind == AccountKind::Officer && (has_content_rights || read_only) {
-        return Err(AccountError::invalid(
-            "an officer only fetches and posts proposals: give the account no other rights, and no read-only key",
-        ));
+    if kind == AccountKind::Officer {
+        return Err(AccountError::invalid("officers need no account: cresset-pki uses the issuing service"));
     }
     if kind == AccountKind::Auditor && has_content_rights {
         return Err(AccountError::invalid(
@@ -325,7 +317,7 @@ pub(super) fn add_key_and_expire_old(account: &mut Account, key: AccountKey, now
 }
 
 pub(super) fn generate_key_with_lifetime(now: UnixSeconds, days: u64, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
-    generate_key(now, compute_key_expiry(now, days, false)?, scope)
+    generate_key(now, compute_key_expiry(now, days)?, scope)
 }
 
 fn generate_key(now: UnixSeconds, expires: UnixSeconds, scope: KeyScope) -> Result<(ApiKey, AccountKey)> {
@@ -334,10 +326,9 @@ fn generate_key(now: UnixSeconds, expires: UnixSeconds, scope: KeyScope) -> Resu
     Ok((key, entry))
 }
 
-pub(super) fn compute_key_expiry(now: UnixSeconds, days: u64, is_officer: bool) -> Result<UnixSeconds> {
-    let days_max = if is_officer { OFFICER_KEY_DAYS_MAX } else { KEY_DAYS_MAX };
-    if !(1..=days_max).contains(&days) {
-        return Err(AccountError::invalid(format!("a key's lifetime must be 1 to {days_max} days")));
+pub(super) fn compute_key_expiry(now: UnixSeconds, days: u64) -> Result<UnixSeconds> {
+    if !(1..=KEY_DAYS_MAX).contains(&days) {
+        return Err(AccountError::invalid(format!("a key's lifetime must be 1 to {KEY_DAYS_MAX} days")));
     }
     Ok(UnixSeconds(now.0.saturating_add(days * SECONDS_PER_DAY)))
 }

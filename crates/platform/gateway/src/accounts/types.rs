@@ -22,7 +22,8 @@ pub enum AccountKind {
     Constituent,
     /// A person who may read the access log, but no content.
     Auditor,
-    /// An officer of the consortium, who may only fetch and post proposals with `cresset-pki`.
+    /// An officer's account from a release up to 0.5.0. It can do nothing, and can be removed.
+    #[value(hide = true)]
     Officer,
 }
 

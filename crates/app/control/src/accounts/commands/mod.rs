@@ -171,8 +171,8 @@ pub struct AccountAddArguments {
     /// PEM client certificate that also authenticates this account.
     #[arg(long, value_name = "FILE")]
     certificate: Option<PathBuf>,
-    /// Days until the key expires. For an officer, the default is 15 years.
-    #[arg(long, default_value_t = 365, default_value_if("kind", "officer", "5479"))]
+    /// Days until the key expires.
+    #[arg(long, default_value_t = 365)]
     days: u64,
 }
 
@@ -390,7 +390,7 @@ fn format_rights(account: &AccountSummary) -> String {
         AccountKind::Constituent if account.need_to_know => "TLP:AMBER",
         AccountKind::Constituent => "TLP:GREEN",
         // These accounts read no threat intelligence.
-        AccountKind::Officer => return "proposals".to_owned(),
+        AccountKind::Officer => return "nothing".to_owned(),
         AccountKind::Auditor => return "access log".to_owned(),
     };
 

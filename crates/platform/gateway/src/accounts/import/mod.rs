@@ -157,7 +157,7 @@ impl<'a> AccountImporter<'a> {
 
     /// Applies all rows to `edit`, which must be discarded after an error.
     fn apply_all_rows(mut self, edit: &mut AccountTransaction) -> Result<ImportReport, AccountError> {
-        compute_key_expiry(self.now, self.options.days, false)?;
+        compute_key_expiry(self.now, self.options.days)?;
         let table = self.table;
         let mut faults: Vec<RowError> = table.rows.iter().filter_map(|row| self.apply_row(edit, row).err()).collect();
         faults.extend(self.set_assets_and_collect_errors(edit));
