@@ -4,6 +4,7 @@
 
 mod audit_args;
 mod exhibits;
+mod fetch;
 mod output;
 mod questions;
 
@@ -32,17 +33,19 @@ use audit_args::{
     read_file_with_size_limit,
 };
 use exhibits::{ProveArgs, VerifyArgs};
+use fetch::FetchArgs;
 use output::{print, write_output_file};
 use questions::{CheckArgs, CommonQueryArgs, JourneyArgs, MatchesArgs, PoliciesArgs, ReleasesArgs};
 
 pub(crate) const HELP: HelpLayout = HelpLayout {
     groups: &[
-        ("Audit a hub", &["replay", "watch", "timestamps", "tiles", "keys"]),
+        ("Audit a hub", &["fetch", "replay", "watch", "timestamps", "tiles", "keys"]),
         ("Ask a question", &["check", "releases", "journey", "transfers", "matches", "members", "policies"]),
         ("Prove one object", &["prove", "verify"]),
         ("Check an accusation", &["evidence"]),
     ],
     examples: &[
+        "cresset-audit fetch records",
         "cresset-audit replay bundle-at bundle-ee --consortium $ID --hub AT",
         "cresset-audit replay at.tar ee.tar lu.tar --consortium $ID --html report.html",
         "cresset-audit replay inbox --consortium $ID --since 2026-03 --until 2026-03",
@@ -78,6 +81,11 @@ pub(crate) struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Fetch every hub's new records, as an auditor that the roster lists.
+    ///
+    /// Run it in the working directory from `cresset-pki init`. That program does the work, with your token.
+    /// Exit codes: 0 if every hub answered, 12 if not.
+    Fetch(FetchArgs),
     /// Verify one or more bundles, and give a verdict.
     ///
     /// Exit codes: 0 WITNESSED, 10 SIGNED-ONLY, 11 STALE, 12 INCOMPLETE, 13 RECOVERED, 20 UNANCHORED, 30 DIVERGED,
@@ -168,6 +176,7 @@ struct EvidenceVerifyArgs {
 impl Cli {
     pub(crate) fn run_subcommand(self) -> Result<u8> {
         match self.command {
+            Command::Fetch(args) => Err(args.replace_process(self.json).into()),
             Command::Replay(args) => args.replay_and_write_reports(self.json),
             Command::Watch(args) => args.watch_inboxes(self.json),
             Command::Check(args) => args.run_check(self.json),

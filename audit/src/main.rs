@@ -2,14 +2,18 @@
 
 mod cli;
 mod locate;
+mod workdir;
 
 use std::process::ExitCode;
+
+use clap::CommandFactory;
 
 /// The exit code that all Cresset programs use for a general failure.
 const FAILURE: u8 = 1;
 
 fn main() -> ExitCode {
-    let cli: cli::Cli = cresset_cli::parse_arguments_or_exit(&cli::HELP);
+    let program = cli::HELP.add_help_and_completions(workdir::with_defaults(cli::Cli::command()));
+    let cli: cli::Cli = cresset_cli::convert_matches_or_exit(&cresset_cli::parse_matches_or_exit(program));
     let json = cli.json;
     ExitCode::from(cli.run_subcommand().unwrap_or_else(|error| {
         let misuse = error.downcast_ref::<locate::AuditUsageError>();

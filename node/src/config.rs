@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use cresset_analysis::{exploited, reference};
 use cresset_attachments::AttachmentsConfig;
+use cresset_control::export::fetched::AuditorsConfig;
 use cresset_control::export::scheduled::AuditExportConfig;
 use cresset_csaf::{ProviderConfig, SourceConfig};
 use cresset_feeds::ListSourceConfig;
@@ -44,6 +45,7 @@ pub(crate) struct Config {
     pub(crate) tls: TlsConfig,
     pub(crate) timestamps: Option<TimestampConfig>,
     pub(crate) audit_export: Option<AuditExportConfig>,
+    pub(crate) auditors: AuditorsConfig,
     /// The HTTPS API for the hub's organisation and constituents.
     pub(crate) national: GatewayConfig,
     pub(crate) attachments: AttachmentsConfig,
@@ -96,6 +98,8 @@ struct RawConfigFile {
     tls: TlsConfig,
     timestamps: Option<TimestampConfig>,
     audit_export: Option<AuditExportConfig>,
+    #[serde(default)]
+    auditors: AuditorsConfig,
     #[serde(default)]
     log: LogConfig,
     #[serde(default)]
@@ -177,6 +181,7 @@ impl From<RawConfigFile> for Config {
             tls: file.tls,
             timestamps: file.timestamps,
             audit_export: file.audit_export,
+            auditors: file.auditors,
             national: file.national,
             attachments: file.attachments,
             console: file.console,

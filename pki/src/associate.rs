@@ -12,11 +12,11 @@ use cresset_crypto::envelope::{StanzaChoice, open_direct};
 use cresset_crypto::{EncryptionKeyPair, hpke_open};
 use cresset_protocol::codec;
 use cresset_protocol::envelope::EnvelopeHeader;
-use cresset_protocol::ids::{ConsortiumId, Country, HubId, LeafIndex, LogId};
-use cresset_protocol::limits::{BUNDLE_FILE_BYTES_MAX, BUNDLE_MANIFEST_BYTES_MAX, CONTACTS_BYTES_MAX, HUBS_MAX};
+use cresset_protocol::ids::{Country, HubId, LeafIndex, LogId};
+use cresset_protocol::limits::{CONTACTS_BYTES_MAX, HUBS_MAX};
 use cresset_protocol::log::backup::{BackedUpLeaf, Backup};
 use cresset_protocol::log::bundle::{
-    BundleManifest, BundledFile, LogPaths, MANIFEST_PATH, Sidecar, SidecarItem, decode_leaves, leaf_bundles,
+    BundledFile, LogPaths, MANIFEST_PATH, Sidecar, SidecarItem, decode_leaves, leaf_bundles,
 };
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::tile::TILE_WIDTH;
@@ -28,7 +28,9 @@ use cresset_protocol::suite::Suite;
 use data_encoding::HEXLOWER;
 use serde_json::json;
 
+use crate::bundle::AuditBundle;
 use crate::error::{PkiError, Result};
+use crate::fetch::{self, FetchArguments};
 use crate::keyholder::{self, Keyholder};
 use crate::membership::{self, ChainArguments};
 use crate::report::{CommandReport, InspectResult};
@@ -40,6 +42,8 @@ pub(crate) enum AssociateCommand {
     Request(RequestArguments),
     /// Decrypt the hubs' contact details.
     Open(OpenArguments),
+    /// Fetch every hub's new records. `cresset-audit fetch` runs this.
+    Fetch(FetchArguments),
     /// Decrypt the backups of a hub's private records, for `cresset-audit`.
     Openings(OpeningsArguments),
 }
@@ -74,7 +78,7 @@ enum RoleArgument {
     EuBody,
     /// Is in the roster, and can read nothing.
     Partner,
-    /// Reads the backups of every hub's private records.
+    /// Fetches every hub's private records, and reads their backups.
     Auditor,
 }
 
@@ -82,6 +86,7 @@ pub(crate) fn run_associate_command(command: &AssociateCommand) -> Result<Comman
     match command {
         AssociateCommand::Request(arguments) => create_key_and_join_request(arguments),
         AssociateCommand::Open(arguments) => decrypt_and_list_contacts(arguments),
+        AssociateCommand::Fetch(arguments) => fetch::fetch_from_all_hubs(arguments),
         AssociateCommand::Openings(arguments) => decrypt_backups_into_bundle(arguments),
     }
 }
@@ -224,7 +229,7 @@ pub(crate) fn inspect_contacts(bytes: &[u8]) -> InspectResult {
 
 #[derive(Args)]
 pub(crate) struct OpeningsArguments {
-    /// Bundle exported by a hub that keeps the audited hub's backups.
+    /// Archive or directory exported by a hub that keeps the audited hub's backups.
     bundle: PathBuf,
     /// The audited hub: country, domain or hub id.
     #[arg(long, value_name = "HUB")]
@@ -253,7 +258,7 @@ fn decrypt_backups_into_bundle(arguments: &OpeningsArguments) -> Result<CommandR
     let log = hub.current_log().ok_or_else(|| PkiError::NotListed(hub.domain.clone()))?.id;
 
     // The backups are encrypted to the auditor, whose key reveals that log's private records.
-    let bundle = AuditBundleDirectory::open(&arguments.bundle, &roster.consortium())?;
+    let bundle = AuditBundle::open(&arguments.bundle, &roster.consortium())?;
     let auditor_key = keyholder::load_encryption_key(&Keyholder::open(&arguments.member)?)?;
     let DecryptedBackups { leaves, backups, unreadable } = bundle.decrypt_backups(&log, &auditor_key)?;
 
@@ -286,28 +291,7 @@ struct DecryptedBackups {
     unreadable: usize,
 }
 
-/// A bundle on disk; files are compared with the manifest as they are read.
-struct AuditBundleDirectory {
-    directory: PathBuf,
-    manifest: BundleManifest,
-}
-
-impl AuditBundleDirectory {
-    fn open(directory: &Path, consortium: &ConsortiumId) -> Result<Self> {
-        let bytes = files::read(&directory.join(MANIFEST_PATH), BUNDLE_MANIFEST_BYTES_MAX)?;
-        let manifest = BundleManifest::decode(&bytes)?;
-        membership::check_consortium(consortium, &manifest.consortium)?;
-        Ok(Self { directory: directory.to_owned(), manifest })
-    }
-
-    fn read_verified_file(&self, path: &str) -> Result<Vec<u8>> {
-        let altered = || PkiError::Altered { path: path.to_owned() };
-        let file = self.manifest.file(path).ok_or_else(altered)?;
-        // Manifest paths cannot escape the directory.
-        let bytes = files::read(&self.directory.join(path), BUNDLE_FILE_BYTES_MAX)?;
-        if file.matches(&bytes) { Ok(bytes) } else { Err(altered()) }
-    }
-
+impl AuditBundle {
     fn read_leaves(&self, log: &LogId, n: u64, width: u64) -> Result<Vec<Leaf>> {
         Ok(decode_leaves(&self.read_verified_file(&LogPaths(*log).leaves(n, width))?)?)
     }

@@ -203,6 +203,8 @@ pub(crate) enum PkiError {
     NoBackups { hub: String, closed: usize },
     #[error("`{path}` does not match its digest in the bundle's manifest")]
     Altered { path: String },
+    #[error("cannot read the bundle `{path}`")]
+    UnreadableBundle { path: PathBuf, source: Box<dyn std::error::Error + Send + Sync> },
     #[error(transparent)]
     Bundle(#[from] BundleError),
     #[error(transparent)]

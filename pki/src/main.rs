@@ -7,6 +7,7 @@
 
 mod associate;
 mod authority;
+mod bundle;
 mod ceremony;
 mod certificate;
 mod clock;
@@ -14,6 +15,7 @@ mod crl;
 mod desk;
 mod error;
 mod fetched;
+mod fetch;
 mod files;
 mod inspect;
 mod issuing;
@@ -238,7 +240,8 @@ const HELP: HelpLayout = HelpLayout {
         "cresset-pki officer offer -o exchange/officer-4.offer",
         "cresset-pki associate request --role auditor --jurisdiction EU --evidence mandate.pdf -o exchange/court.request",
         "cresset-pki associate open contacts.copy",
-        "cresset-pki associate openings bundle-ee --hub AT -o bundle-at",
+        "cresset-pki associate fetch records",
+        "cresset-pki associate openings ee.tar --hub AT -o bundle-at",
         "cresset-pki roster next --remove EE",
         "cresset-pki roster next --recovery exchange/hub-at.recovery",
         "cresset-pki roster next --group energy=AT,LU",

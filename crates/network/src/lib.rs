@@ -10,6 +10,7 @@
 //! This crate is internal to the node; `cresset_node::{network, transport}` are its stable paths.
 
 mod attachments;
+mod auditors;
 mod behaviour;
 mod carrier;
 mod clocks;
@@ -46,6 +47,7 @@ use crate::transport::{Clock, Identity, MembershipReader};
 pub use attachments::{
     AttachmentPiece, AttachmentSource, AttachmentStream, CHUNKS_PER_REQUEST_MAX, STREAMS_PER_HUB_MAX,
 };
+pub use auditors::AuditHandler;
 pub use carrier::Routing;
 pub use frame::FrameError;
 pub use handle::{NetworkHandle, Packages, RequestError};

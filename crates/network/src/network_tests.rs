@@ -2,6 +2,8 @@
 
 #[path = "attachments_tests.rs"]
 mod attachment_streams;
+#[path = "auditors_tests.rs"]
+mod auditor_fetches;
 #[path = "dead_link_tests.rs"]
 mod dead_link;
 #[path = "routing_tests.rs"]

@@ -118,6 +118,8 @@ domains! {
     BUNDLE = "bundle";
     /// The exporting hub's signatures over an audit bundle.
     BUNDLE_SIGNATURE = "bundle-signature";
+    /// HPKE info of a hub's challenge to an auditor.
+    AUDIT_CHALLENGE = "audit-challenge";
     /// HPKE info of the escrow of a hub's wrapped secrets, and the id of a secret in it.
     ESCROW = "escrow";
     /// A data key wrapped at rest.

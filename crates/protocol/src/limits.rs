@@ -205,6 +205,14 @@ pub const BUNDLE_FILES_MAX: usize = 1 << 20;
 pub const BUNDLE_MANIFEST_BYTES_MAX: usize = 128 << 20;
 /// Largest single file of an audit bundle.
 pub const BUNDLE_FILE_BYTES_MAX: usize = 512 << 20;
+/// Encoded message between an auditor and a hub.
+pub const AUDIT_MESSAGE_BYTES_MAX: usize = 256 << 10;
+/// One archive that an auditor fetches.
+pub const AUDIT_ARCHIVE_BYTES_MAX: u64 = 1 << 30;
+/// Seconds for the transfer of that archive.
+pub const AUDIT_ARCHIVE_SECONDS_MAX: u64 = 3_600;
+/// Archives that a hub sends one auditor in an hour.
+pub const AUDIT_ARCHIVES_PER_HOUR_MAX: u32 = 120;
 /// Ranges in one request of the envelopes protocol.
 pub const ENVELOPE_RANGES_PER_REQUEST_MAX: usize = 256;
 /// Audit part of a slot leaf: its statements with their seed.

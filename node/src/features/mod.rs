@@ -15,6 +15,7 @@ use cresset_attachments::AttachmentRoutes;
 use cresset_console::operations::OperatorServices;
 use cresset_console::{Console, ConsoleServices, OpenError, server};
 use cresset_constituents::ConcernService;
+use cresset_control::export::fetched::FetchedExport;
 use cresset_control::export::scheduled::ScheduledExport;
 use cresset_control::inbox::{WaitingRoom, WorkQueue};
 use cresset_control::status::conditions::HubConditions;
@@ -158,6 +159,7 @@ impl Features {
             Arc::new(AttachmentRoutes::new(&context, node.attachments.clone())),
             notifier.clone(),
             node.attachments.clone(),
+            Arc::new(FetchedExport::new(node.control.export.clone(), config.auditors, &config.hub.data_dir)),
         ];
 
         // Regular exports for the auditor exist only if they are configured.

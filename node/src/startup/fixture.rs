@@ -59,6 +59,7 @@ impl TestNode {
             tls: Default::default(),
             timestamps: None,
             audit_export: None,
+            auditors: Default::default(),
             national,
             attachments: cresset_attachments::AttachmentsConfig { free_bytes_min: 0, ..Default::default() },
             console: Default::default(),

@@ -18,7 +18,7 @@ use cresset_gateway::{ConnectorDirection, HubFeature, HubInfo, TargetStatus, out
 use cresset_hub::log::LocalLog;
 use cresset_hub::tables::Table;
 use cresset_protocol::diagnostic::{Diagnostic, Problem};
-use cresset_protocol::ids::{LogId, TreeSize};
+use cresset_protocol::ids::LogId;
 use cresset_protocol::log::checkpoint::Checkpoint;
 use cresset_provenance::{Store, StoreError};
 use cresset_timestamp::{RESPONSE_BYTES_MAX, TimestampError, TimestampToken};
@@ -179,7 +179,7 @@ impl AuthorityClient {
 }
 
 fn find_last_stamp_time(store: &Store, log: &LogId) -> Option<u64> {
-    let paths = list_timestamp_paths(store, log, TreeSize(u64::MAX)).ok()?;
+    let paths = list_timestamp_paths(store, log, 0..=u64::MAX).ok()?;
     let response = Table::Timestamps.open(store).get(row_name(paths.last()?)).ok()??;
     Some(TimestampToken::from_response(&response).ok()?.time.0)
 }

@@ -55,12 +55,15 @@ async fn an_authority_that_is_away_shows_in_the_metrics_and_its_later_token_is_e
     let hub = TestNode::start(|_| {}).await;
     let log = &hub.node.services.log;
     let control = &hub.node.control;
-    let stored = || list_timestamp_paths(log.store(), &log.id, TreeSize(u64::MAX)).unwrap();
+    let stored = || list_timestamp_paths(log.store(), &log.id, 0..=u64::MAX).unwrap();
     let metrics = || crate::monitoring::render(&control.status.collect_metrics()).unwrap();
     until("a checkpoint", || log.store().logs.head(&log.id).unwrap().is_some()).await;
 
-    let other =
-        Checkpoint { origin: log.origin.clone(), size: TreeSize(1), root: cresset_protocol::ids::NodeHash([0; 32]) };
+    let other = Checkpoint {
+        origin: log.origin.clone(),
+        size: cresset_protocol::ids::TreeSize(1),
+        root: cresset_protocol::ids::NodeHash([0; 32]),
+    };
     *behaviour.lock() = Behaviour::Repeats(openssl.respond(&cresset_timestamp::encode_request(&other, 1).unwrap()));
     assert!(matches!(
         authority().timestamp_newest_checkpoint(log, log.store()).await,

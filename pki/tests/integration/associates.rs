@@ -47,18 +47,18 @@ fn request(consortium: &Consortium, name: &str, role: &str) {
 fn an_auditor_joins_without_a_log_and_leaves() {
     let consortium = with_request();
     let review = consortium.on_chain("review court.request --evidence mandate.pdf", 0);
-    contains(&review, &["LOOK will be able to read", "opening backups of every hub", "ok   mandate"]);
+    contains(&review, &["LOOK will be able to read", "the private records of every hub", "ok   mandate"]);
     let judged = consortium.on_chain("inspect court.request", 0);
     contains(
         &judged,
-        &["may read        opening backups of every hub", "Verdict: name and key are not yet in roster version 1"],
+        &["may read        the private records of every hub", "Verdict: name and key are not yet in roster version 1"],
     );
 
     let approved = consortium.approve("court");
     let one = "roster next --request court.request --approval court.approval-1 -o x";
     contains(&consortium.on_chain(one, 9), &["1 officers have approved, 2 are needed"]);
     consortium.on_chain(&format!("roster next {approved} -o next.body"), 0);
-    contains(&consortium.sign(1, 0), &["+ associate court", "may read: opening backups of every hub"]);
+    contains(&consortium.sign(1, 0), &["+ associate court", "may read: the private records of every hub"]);
     consortium.sign(2, 0);
     consortium.on_chain("roster assemble next.body --signature sig-1 --signature sig-2 -o public/roster.cbor", 0);
     contains(&consortium.run("roster show public/roster.cbor", 0), &["hubs           3", "EU auditor   court"]);

@@ -1,4 +1,4 @@
-//! Duty contacts and members without a log: who may read contacts, and what an auditor can verify through another hub.
+//! Duty contacts and members without a log: who may read contacts, and what an auditor can fetch and verify.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -27,6 +27,8 @@ const CARD_DEADLINE: Duration = Duration::from_secs(120);
 const BACKUP_DEADLINE: Duration = Duration::from_secs(240);
 /// Lowest exit code of an audit that failed verification.
 const FAULT_MIN: i32 = 20;
+/// The exit code of a fetch that a hub did not serve.
+const INCOMPLETE: i32 = 12;
 
 /// End-to-end test of duty contacts (whom to call at each hub), and of members that run no hub or log: a
 /// coordinator and an auditor. Starts four hubs in `directory`. The steps then check who may read the contacts, and
@@ -80,7 +82,8 @@ fn run_contact_and_audit_steps(
     story.run_step("No file contains contacts in plaintext", || scenario.check_no_plaintext_contacts(story))?;
     story.run_step("The auditor verifies a hub's decisions from another hub's bundle", || {
         scenario.test_audit_through_peer(story, clock)
-    })
+    })?;
+    story.run_step("The auditor fetches every hub's records, until it is removed", || scenario.test_fetching(story))
 }
 
 struct MembersScenario<'t, 'a> {
@@ -201,6 +204,8 @@ impl MembersScenario<'_, '_> {
         for (name, role) in [("office", "coordinator"), ("court", "auditor")] {
             roster_arguments.extend(self.prepare_admission(name, role)?);
         }
+        self.check_fetch_is_refused("court", "serves no auditor")?;
+
         let arguments: Vec<&str> = roster_arguments.iter().map(String::as_str).collect();
         self.issue_and_import_next_roster(&arguments)?;
         self.wait_for_current_roster()?;
@@ -213,12 +218,12 @@ impl MembersScenario<'_, '_> {
         Ok(())
     }
 
-    /// Waits until every hub has the newest roster.
+    /// Waits until every running hub has the newest roster.
     fn wait_for_current_roster(&mut self) -> Result<()> {
         let version = self.version;
         let current = format!("\"roster_version\": {version}");
-        for n in 0..HUBS {
-            self.network.wait_for(n, "the roster with both", CARD_DEADLINE, |hub| {
+        for n in self.network.running_hubs() {
+            self.network.wait_for(n, "the newest roster", CARD_DEADLINE, |hub| {
                 let status = hub.run_cli(&["--json", "status"], &[0])?;
                 Ok(String::from_utf8_lossy(&status.stdout).contains(&current).then_some(()))
             })?;
@@ -346,7 +351,7 @@ impl MembersScenario<'_, '_> {
 
     /// Has the auditor decrypt the first hub's backup from the second hub's bundle of a period. Returns the resulting bundle.
     fn decrypt_backup_from_peer_bundle(&self) -> Result<PathBuf> {
-        let peer_bundle = self.topology.root.join("kept");
+        let peer_bundle = self.topology.root.join("kept.tar");
         let opened_bundle = self.topology.root.join("opened");
         run_program(
             self.network.hub(1).command(&["--json", "audit", "export", "--since", "1h"]).arg(&peer_bundle),
@@ -361,5 +366,60 @@ impl MembersScenario<'_, '_> {
             .arg(&opened_bundle);
         run_program(self.office.add_roster_arguments(&mut open, self.version, self.consortium), &[0])?;
         Ok(opened_bundle)
+    }
+
+    /// Runs a member's fetch into its folder `records`, and returns the output. It was given only the first roster with hubs.
+    fn fetch_records(&self, name: &str, code: i32) -> Result<String> {
+        let directory = self.associate_member_directory(name);
+        let mut fetch = self.office.programs.command("cresset-pki");
+        fetch
+            .args(["associate", "fetch"])
+            .arg(directory.join("records"))
+            .arg("--member")
+            .arg(keyholder_file(&directory));
+        let output = run_program(self.office.add_roster_arguments(&mut fetch, 1, self.consortium), &[code])?;
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    fn check_fetch_is_refused(&self, name: &str, reason: &str) -> Result<()> {
+        let printed = self.fetch_records(name, INCOMPLETE)?;
+        ensure!(printed.matches(reason).count() == self.network.running_hubs().len(), "{name} is told: {printed}");
+        Ok(())
+    }
+
+    fn test_fetching(&mut self, story: &StepReporter) -> Result<()> {
+        self.check_fetch_is_refused("office", "does not list your key")?;
+
+        // The fetched rosters tell the auditor that the fourth hub was removed.
+        let [first, _, silent, removed] = [0, 1, 2, 3].map(|n| &self.topology.hubs[n].domain);
+        self.network.stop_hub(2)?;
+        let printed = self.fetch_records("court", INCOMPLETE)?;
+        let is_named = printed.contains(&format!("{silent}: NOT FETCHED: no answer"));
+        ensure!(is_named && printed.matches("NOT FETCHED").count() == 1 && !printed.contains(removed), "{printed}");
+        self.network.start_stopped_hub(2)?;
+        self.network.wait_until_synchronised()?;
+
+        // This leaves what an interruption leaves: the start of the next archive.
+        let records = self.associate_member_directory("court").join("records");
+        let partial = records.join(format!("{first}_000001.partial"));
+        std::fs::write(&partial, "cut")?;
+        let (uuid, file) = fixture::write_small(&self.topology.root, "event-after-the-first-fetch")?;
+        self.network.hub(0).publish(&file, &[])?;
+        self.network.wait_until_synchronised()?;
+        self.fetch_records("court", 0)?;
+        ensure!(!partial.exists() && partial.with_extension("tar").exists(), "the fetch did not continue");
+
+        let replay = audit::run_audit_replay(self.office.programs, &[records], self.consortium, None)?;
+        ensure!(replay.code < FAULT_MIN, "the audit verdict is {}:{}", replay.verdict, replay.format_findings());
+        ensure!(replay.report_contains(&uuid), "the audit knows nothing of the event");
+        let actions = self.network.hub(0).run_text(&["--json", "audit", "orders"])?;
+        ensure!(actions.matches("to the auditor court").count() == 2, "the hub has recorded {actions}");
+
+        self.issue_and_import_next_roster(&["--remove-associate", "court"])?;
+        self.wait_for_current_roster()?;
+        self.check_fetch_is_refused("court", "serves no auditor")?;
+        story
+            .print_text("A stopped hub is named, and the next fetch continues. Only the listed auditor gets anything.");
+        Ok(())
     }
 }

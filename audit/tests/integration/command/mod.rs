@@ -15,6 +15,7 @@ mod timestamps;
 mod titles;
 mod transfers;
 mod watch;
+mod workdir;
 
 use std::fs::Permissions;
 use std::os::unix::fs::{PermissionsExt, symlink};

@@ -30,6 +30,7 @@ use rustls::server::Acceptor;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::TlsIdentity;
+use super::audit_door::{AuditDoor, AuditError};
 use super::hello::{AuthenticatedPeer, EXPORTER_BYTES, EXPORTER_LABEL, Hello, HelloAgreed, HelloError, Role};
 use super::membership::MembershipReader;
 use super::tls::{ALPN, CertificateRefused, Clock, ShownCertificate, TlsConfigs, TlsError};
@@ -47,6 +48,7 @@ pub(crate) struct Handshaker {
     membership: MembershipReader,
     clock: Clock,
     verifier: Arc<dyn SignatureVerifier + Send + Sync>,
+    pub(crate) audit_door: AuditDoor,
 }
 
 /// The identity that this hub presents. A handshake keeps the one that it began with.
@@ -94,7 +96,8 @@ impl Handshaker {
         verifier: Arc<dyn SignatureVerifier + Send + Sync>,
     ) -> Result<Self, TlsError> {
         let credentials = LocalCredentials::new(identity, membership.clone(), clock.clone())?;
-        Ok(Self { credentials: RwLock::new(Arc::new(credentials)), membership, clock, verifier })
+        let audit_door = AuditDoor::new(membership.clone());
+        Ok(Self { credentials: RwLock::new(Arc::new(credentials)), membership, clock, verifier, audit_door })
     }
 
     /// Presents another certificate or other keys from the next handshake on.
@@ -275,6 +278,11 @@ pub enum HandshakeError {
         /// Address, or start of the IPv6 subnet.
         sender: IpAddr,
     },
+    /// The connection was an auditor's, and has been passed on.
+    #[error("the peer is an auditor")]
+    Auditor,
+    #[error("an auditor was not admitted")]
+    AuditorRefused(#[from] AuditError),
     #[error("the handshake took too long")]
     TimedOut,
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use cresset_protocol::ids::{ConsortiumId, Country, HubId, RosterDigest, RosterVersion, SpkiDigest, UnixSeconds};
 use cresset_protocol::limits::{CERTIFICATE_CHAIN_MAX, CLOCK_SKEW_SECONDS_MAX};
 use cresset_protocol::membership::RosterChain;
+use cresset_protocol::membership::associate::{Associate, AssociateDataKind};
 use cresset_protocol::membership::root_handover::{CaCertificates, ROOT_OVERLAP_SECONDS};
 use cresset_protocol::membership::roster::{Endpoint, HubEntry, HubStatus, RosterBody, VersionRange, WIRE_VERSIONS};
 use cresset_protocol::membership::summary::KeyListing;
@@ -50,6 +51,7 @@ pub struct Membership {
     pub versions: VersionRange,
     hubs: BTreeMap<HubId, Member>,
     by_key: BTreeMap<SpkiDigest, HubId>,
+    associates: Vec<Associate>,
     pub(super) trust: TrustStore,
     revocations: Arc<Revocations>,
 }
@@ -126,6 +128,7 @@ impl Membership {
             versions,
             hubs,
             by_key,
+            associates: roster.associates.clone(),
             trust,
 
             // Revoked certificates are not part of the roster, so none is known yet.
@@ -140,12 +143,12 @@ impl Membership {
     /// As [`Membership::new`].
     pub fn of_chain(chain: &RosterChain, stored_root: &CertificateDer<'_>) -> Result<Self, MembershipError> {
         let roster = chain.effective();
-        let Some(current) = chain.ca_certificates() else {
-            return Self::new(roster.consortium(), roster.digest(), roster.body(), stored_root);
-        };
-
-        let root = CertificateDer::from(current.root.as_slice());
+        let certificates = chain.ca_certificates();
+        let root = CertificateDer::from(certificates.map_or(&**stored_root, |current| &current.root));
         let mut membership = Self::new(roster.consortium(), roster.digest(), roster.body(), &root)?;
+        membership.associates = chain.associates();
+
+        let Some(current) = certificates else { return Ok(membership) };
         membership.trust.add_intermediate(&current.issuing);
         if let Some((replacing, handover)) = chain.root_replacements().pop() {
             let until = UnixSeconds(replacing.body().issued.0.saturating_add(ROOT_OVERLAP_SECONDS));
@@ -234,6 +237,11 @@ impl Membership {
     /// Whether `hub` is active, has the role [`CARRIER_ROLE`], and is under EU or EEA jurisdiction.
     pub fn may_carry(&self, hub: &HubId) -> bool {
         self.hub(hub).is_some_and(|member| member.is_carrier && member.status == HubStatus::Active)
+    }
+
+    /// The associates that may fetch this hub's records.
+    pub(crate) fn auditors(&self) -> impl Iterator<Item = &Associate> {
+        self.associates.iter().filter(|associate| associate.role.may_read(AssociateDataKind::Openings))
     }
 
     /// Hubs that may connect, in ascending hub id.

@@ -4,6 +4,7 @@
 //! session. Deliberately absent: multistream-select before or around TLS, Noise, QUIC, and any second key
 //! exchange.
 
+pub(crate) mod audit_door;
 #[cfg(any(test, feature = "test-util"))]
 #[allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "test code")]
 pub mod fixture;
@@ -25,7 +26,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use cresset_protocol::limits::{CLIENT_HELLO_SECONDS_MAX, HANDSHAKE_SECONDS_MAX, STREAMS_PER_CONNECTION_MAX};
+use cresset_protocol::limits::{
+    AUDIT_ARCHIVE_SECONDS_MAX, CLIENT_HELLO_SECONDS_MAX, HANDSHAKE_SECONDS_MAX, STREAMS_PER_CONNECTION_MAX,
+};
 use cresset_protocol::signing::SignatureVerifier;
 use futures::io::{BufReader, BufWriter};
 use futures::{AsyncRead, AsyncWrite, TryFutureExt};
@@ -37,6 +40,7 @@ use libp2p::core::upgrade::{InboundConnectionUpgrade as _, OutboundConnectionUpg
 use libp2p::{PeerId, tcp, yamux};
 use tokio::time::{Instant, Sleep};
 
+pub use self::audit_door::AuditError;
 pub use self::handshake::{HandshakeError, Identity};
 pub(crate) use self::handshake::{Handshaker, describe_io_error};
 pub(crate) use self::hello::{CompletedHellos, ConnectionRoute};
@@ -155,12 +159,12 @@ fn log_handshake_failure(role: Role, error: &HandshakeError) {
 }
 
 /// Waiting for a slot counts towards the timeout, so that a flood of half-open connections drains in time.
-async fn authenticate<S: handshake::Socket>(
+async fn authenticate<S: handshake::Socket + 'static>(
     handshaker: &Handshaker,
     slots: &handshake::HandshakeSlots,
-    stream: S,
+    stream: IdleTimeout<S>,
     endpoint: &ConnectedPoint,
-) -> handshake::HandshakeResult<S> {
+) -> handshake::HandshakeResult<IdleTimeout<S>> {
     let ConnectedPoint::Listener { send_back_addr, .. } = endpoint else {
         let _slot = slots.acquire(Role::Dialer).await?;
         return handshaker.handshake_as_dialer(stream).await;
@@ -173,7 +177,15 @@ async fn authenticate<S: handshake::Socket>(
     let client = client.map_err(|_| HandshakeError::TimedOut).flatten()?;
 
     let _slot = slots.acquire(Role::Listener).await?;
-    handshaker.finish_handshake_as_listener(client).await
+    if !handshaker.audit_door.is_open_for(&client.client_hello()) {
+        return handshaker.finish_handshake_as_listener(client).await;
+    }
+
+    let mut tls = client.into_stream(handshaker.credentials().configs.for_auditors.clone()).await?;
+    // An auditor sends no pings while it waits for its archive and reads it.
+    tls.get_mut().0.timeout = Duration::from_secs(AUDIT_ARCHIVE_SECONDS_MAX);
+    handshaker.audit_door.admit(tls, send_back_addr.to_string()).await?;
+    Err(HandshakeError::Auditor)
 }
 
 /// A buffered stream that flushes only when nothing was written since the last attempt. No timer is involved: the task is woken at once.

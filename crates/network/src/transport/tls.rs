@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::{SpkiDigest, UnixSeconds};
 use cresset_protocol::limits::CERTIFICATE_CHAIN_MAX;
+use cresset_protocol::log::audit_fetch::AUDIT_ALPN;
 use cresset_protocol::membership::digest::p384_spki;
 use cresset_token::csr::p384_signature_der;
 use cresset_token::keystore::{KeyName, KeyStore};
@@ -16,7 +17,7 @@ use rustls::crypto::aws_lc_rs::{cipher_suite, default_provider};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
+use rustls::server::{ClientHello, NoClientAuth, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, Signer, SigningKey};
 use rustls::time_provider::TimeProvider;
 use rustls::{
@@ -86,6 +87,8 @@ impl ShownCertificate {
 pub(crate) struct TlsConfigs {
     pub(crate) client: Arc<ClientConfig>,
     pub(crate) server: Arc<ServerConfig>,
+    /// Asks for no certificate: an auditor has only an encryption key, and answers a challenge instead.
+    pub(crate) for_auditors: Arc<ServerConfig>,
 }
 
 impl TlsConfigs {
@@ -115,16 +118,23 @@ impl TlsConfigs {
         client.enable_sni = false;
 
         // Neither side resumes sessions, so every connection is checked against the current roster.
-        let mut server = ServerConfig::builder_with_details(provider, time)
-            .with_protocol_versions(&[&version::TLS13])?
-            .with_client_cert_verifier(verifier)
-            .with_cert_resolver(resolver);
-        server.alpn_protocols = vec![ALPN.to_vec()];
-        server.session_storage = Arc::new(NoServerSessionStorage {});
-        server.send_tls13_tickets = 0;
-        server.max_early_data_size = 0;
+        let build_server = |alpn: &[u8], verifier: Arc<dyn ClientCertVerifier>| -> Result<_, TlsError> {
+            let mut server = ServerConfig::builder_with_details(provider.clone(), time.clone())
+                .with_protocol_versions(&[&version::TLS13])?
+                .with_client_cert_verifier(verifier)
+                .with_cert_resolver(resolver.clone());
+            server.alpn_protocols = vec![alpn.to_vec()];
+            server.session_storage = Arc::new(NoServerSessionStorage {});
+            server.send_tls13_tickets = 0;
+            server.max_early_data_size = 0;
+            Ok(Arc::new(server))
+        };
 
-        Ok(Self { client: Arc::new(client), server: Arc::new(server) })
+        Ok(Self {
+            client: Arc::new(client),
+            server: build_server(ALPN, verifier)?,
+            for_auditors: build_server(AUDIT_ALPN, Arc::new(NoClientAuth))?,
+        })
     }
 }
 

@@ -378,6 +378,7 @@ async fn a_silent_connection_takes_no_place_and_ends_soon() {
     let (_silent, stream) = wire();
     // Two timers of one runtime fire in order, however late.
     let before_the_limit = Duration::from_secs(HANDSHAKE_SECONDS_MAX - 1);
+    let stream = IdleTimeout::new(stream, IDLE_TIMEOUT);
     let outcome = tokio::time::timeout(before_the_limit, authenticate(&listener, &places, stream, &endpoint)).await;
     assert!(matches!(outcome, Ok(Err(HandshakeError::TimedOut))));
 }

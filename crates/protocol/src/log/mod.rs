@@ -1,6 +1,7 @@
 //! The append-only Merkle log of a hub (`protocol-spec/02-log.md`).
 
 pub mod alert;
+pub mod audit_fetch;
 pub mod backup;
 pub mod bundle;
 pub mod bundle_signature;

@@ -55,7 +55,7 @@ impl AssociateRole {
         match self {
             Self::Coordinator | Self::EuBody => "contacts of the hubs",
             Self::Partner => "nothing by itself",
-            Self::Auditor => "opening backups of every hub",
+            Self::Auditor => "the private records of every hub",
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Incremental audit bundles: the files of a whole bundle that `cresset-audit watch` needs for the new leaves.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use cresset_protocol::ids::{LogId, TreeSize};
@@ -18,8 +18,8 @@ impl Store {
     /// Exports the log entries (leaves) that are new since the last export, for an auditor who follows the logs.
     ///
     /// `exported` holds the size up to which each log was exported, and is advanced. Each log ends at the first
-    /// checkpoint (signed size and root hash) after `leaves_max` new leaves. The backups that this hub keeps for others
-    /// are never included.
+    /// checkpoint (signed size and root hash) after `leaves_max` new leaves. Private records outside `period` are left
+    /// out, and so are the backups that this hub keeps for others.
     ///
     /// # Errors
     /// As [`Store::write_bundle`]. Discard `exported` after an error.
@@ -29,6 +29,7 @@ impl Store {
         scope: &BundleScope,
         exported: &mut BTreeMap<LogId, u64>,
         leaves_max: u64,
+        period: Period,
     ) -> Result<UnfinishedBundle> {
         // Only owner and group may read the archive: it shows who received what, and stays for days in a directory
         // that others may be able to read.
@@ -51,7 +52,7 @@ impl Store {
             let end = last.head.size;
             if from < end.0 {
                 writer.add_listed_file(&LogPaths(record.id).checkpoint_at(end), last.note.as_bytes())?;
-                self.export_new_leaves(&mut writer, &record, size, from..end.0, scope)?;
+                self.export_new_leaves(&mut writer, &record, size, from..end.0, is_own.then_some(period))?;
             }
 
             // Remember where to continue, and describe the log for the archive's manifest.
@@ -83,27 +84,27 @@ impl Store {
         Ok(heads)
     }
 
-    /// Writes the files that hold `new_leaves`, in a log of `size` leaves.
+    /// Writes the files that hold `new_leaves`, in a log of `size` leaves, with the private records of `private`.
     fn export_new_leaves(
         &self,
         writer: &mut BundleWriter,
         record: &LogRecord,
         size: TreeSize,
         new_leaves: Range<u64>,
-        scope: &BundleScope,
+        private: Option<Period>,
     ) -> Result<()> {
         // Files hold whole tiles, so the first one may repeat earlier leaves.
         let range = new_leaves.start - new_leaves.start % TILE_WIDTH..new_leaves.end;
         self.export_upper_tiles(writer, record, size, &range)?;
 
-        if record.id != scope.own {
+        let Some(period) = private else {
             self.export_leaves(writer, record, size, range, None)?;
             return Ok(());
-        }
+        };
 
-        let mut all = RecordSelection { period: Period::default(), filter: &mut |_, _, _| Ok(true) };
-        self.export_leaves(writer, record, size, range.clone(), Some(&mut all))?;
-        self.export_audit_parts(writer, record, range, &BTreeSet::new())
+        let mut selection = RecordSelection { period, filter: &mut |_, _, _| Ok(true) };
+        let withheld = self.export_leaves(writer, record, size, range.clone(), Some(&mut selection))?;
+        self.export_audit_parts(writer, record, range, &withheld)
     }
 
     /// The newest checkpoint whose leaves are all stored. A mirror that lags is searched only from the size `from` on.

@@ -29,7 +29,8 @@ const DIRECTION: &[(&str, &[&str])] = &[
         &["protocol", "crypto", "token", "policy", "interop", "provenance", "network", "federation", "tasks"],
     ),
     ("crates/federation", &["protocol", "crypto"]),
-    ("pki", &["pinning", "protocol", "federation", "crypto", "token", "policy", "cli", "tasks"]),
+    // It reads bundles for an auditor, because the verifier must not link a token.
+    ("pki", &["pinning", "protocol", "federation", "crypto", "token", "policy", "cli", "tasks", "audit"]),
     ("audit", &["protocol", "federation", "timestamp", "crypto", "policy", "cli"]),
     // Its tests also play the auditor.
     ("testnet", &["protocol", "federation", "crypto", "token", "policy", "interop", "provenance", "audit", "sim"]),

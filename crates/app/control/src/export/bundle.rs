@@ -1,6 +1,7 @@
 //! Writes the audit bundle of a running or a stopped hub, with the private records that concern given hubs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ use cresset_hub::text::title_with_exercise_marker;
 use cresset_network::transport::Clock;
 use cresset_policy::{Client, ClientKind, ExportSurface, ReleaseAudit};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{Commitment, HubId, LeafIndex, LogId, ObjectUuid, TreeSize, UnixSeconds};
+use cresset_protocol::ids::{Commitment, HubId, LeafIndex, LogId, ObjectUuid, UnixSeconds};
+use cresset_protocol::log::bundle::BundledLog;
 use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_protocol::log::fetch::FetchShare;
@@ -134,7 +136,7 @@ impl BundleExporter<'_> {
         // contains every confirmation counted here.
         let confirmations = ConfirmationSnapshot::from_logs(self.store.into(), self.membership, &export.own_log)?;
         let (mut bundle, released) = self.start_bundle_with_records(destination, &scope, &request, &export)?;
-        add_to_bundle(self.store, &mut bundle)?;
+        add_timestamps(self.store, &mut bundle, |listed| 0..=listed.size.0)?;
 
         // Work out how much of this hub's exported log the other hubs have confirmed.
         let confirmation = match bundle.logs().iter().find(|listed| listed.own) {
@@ -380,11 +382,15 @@ pub(super) fn collect_roster_files(
     Ok(files)
 }
 
-/// Adds the time-stamp tokens that cover the bundle's leaves.
-fn add_to_bundle(store: &Store, bundle: &mut UnfinishedBundle) -> Result<(), StoreError> {
-    let logs: Vec<_> = bundle.logs().iter().map(|listed| (listed.log, listed.size)).collect();
-    for (log, size) in logs {
-        for path in list_timestamp_paths(store, &log, size)? {
+/// Adds the time-stamp tokens of each log's checkpoints whose size is in `sizes`.
+pub(super) fn add_timestamps(
+    store: &Store,
+    bundle: &mut UnfinishedBundle,
+    sizes: impl Fn(&BundledLog) -> RangeInclusive<u64>,
+) -> Result<(), StoreError> {
+    let logs: Vec<_> = bundle.logs().iter().map(|listed| (listed.log, sizes(listed))).collect();
+    for (log, sizes) in logs {
+        for path in list_timestamp_paths(store, &log, sizes)? {
             if let Some(response) = Table::Timestamps.open(store).get(row_name(&path))? {
                 bundle.add_unlisted(&path, &response)?;
             }
@@ -398,12 +404,14 @@ pub fn row_name(path: &str) -> &str {
     path.strip_prefix(Table::Timestamps.prefix()).unwrap_or(path)
 }
 
-/// Lists the paths in a bundle of the time stamps of a log's first `size` leaves, oldest first.
-pub fn list_timestamp_paths(store: &Store, log: &LogId, size: TreeSize) -> Result<Vec<String>, StoreError> {
+/// Lists the paths in a bundle of the time stamps of a log's checkpoints whose size is in `sizes`, oldest first.
+pub fn list_timestamp_paths(store: &Store, log: &LogId, sizes: RangeInclusive<u64>) -> Result<Vec<String>, StoreError> {
     let names = Table::Timestamps.open(store).list_names(format!("{log}/"))?;
     let paths = names.iter().map(|name| format!("{DIRECTORY}/{log}/{name}"));
     Ok(paths
-        .filter(|path| cresset_timestamp::parse_response_path(path).is_some_and(|(_, stamped)| stamped <= size))
+        .filter(|path| {
+            cresset_timestamp::parse_response_path(path).is_some_and(|(_, stamped)| sizes.contains(&stamped.0))
+        })
         .collect())
 }
 

@@ -2,6 +2,8 @@
 
 pub mod bundle;
 pub mod confirmation;
+pub mod fetched;
+mod increment;
 mod readme;
 pub mod scheduled;
 #[cfg(test)]

@@ -14,22 +14,18 @@ use cresset_gateway::connector::{
 };
 use cresset_gateway::{ConnectorDirection, HubFeature, HubInfo, TargetStatus};
 use cresset_hub::error::ServiceError;
-use cresset_hub::lifecycle::audit_bundle;
-use cresset_protocol::codec;
-use cresset_protocol::ids::LogId;
-use cresset_protocol::log::bundle::file_digest;
-use cresset_protocol::log::bundle_signature::{ExportStatement, Period, SIGNATURE_PATH};
-use cresset_provenance::export::BundleDestination;
+use cresset_protocol::ids::{LogId, RosterVersion};
+use cresset_protocol::log::audit_fetch::ExportPosition;
+use cresset_protocol::log::bundle_signature::Period;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use super::{AuditExportService, bundle};
+use super::AuditExportService;
+use super::increment::{Increment, LEAVES_MAX};
 
 /// The file in the data directory that says what has been exported.
 const POSITION_FILE: &str = "audit-export.json";
-/// New leaves of each log in one bundle, so that a long history is exported in pieces.
-const LEAVES_MAX: u64 = 2_048;
 /// Seconds from the start to the first export. Until the hub has caught up, a bundle would make its peers look silent.
 const START_DELAY_S: u64 = 120;
 
@@ -61,7 +57,7 @@ const fn default_keep() -> u64 {
 
 /// What has been exported. Without it the export starts again, which the auditor tolerates.
 #[derive(Default, Serialize, Deserialize)]
-struct ExportPosition {
+struct SavedPosition {
     directory: PathBuf,
     bundles: u64,
     roster: u64,
@@ -95,52 +91,31 @@ impl ScheduledExport {
     /// holds up to `leaves_max` new entries of each log, and a position file records how far the export has come.
     /// Returns `More` if entries remain, and `Idle` once it has caught up.
     pub(super) fn export_next_bundle(&self, leaves_max: u64) -> Result<StepProgress, ServiceError> {
-        let lifecycle = &self.service.lifecycle;
+        let log = &self.service.lifecycle.log;
         let directory = &self.config.directory;
-        let prefix = format!("{}_", lifecycle.log.origin.domain());
+        let prefix = format!("{}_", log.origin.domain());
         self.prune_and_check_quota(&prefix)?;
 
-        // Continue where the last bundle ended. `sizes` counts the entries already exported from each log.
-        let previous = self.load_position().unwrap_or_default();
-        let sizes = previous.sizes.iter().filter_map(|(log, size)| Some((LogId::from_hex(log).ok()?, *size)));
-        let mut sizes = BTreeMap::from_iter(sizes);
+        let saved = self.load_position().unwrap_or_default();
+        let sizes = saved.sizes.iter().filter_map(|(log, size)| Some((LogId::from_hex(log).ok()?, *size))).collect();
+        let previous =
+            ExportPosition { roster: RosterVersion(saved.roster), sizes, membership_files: saved.membership_files };
 
-        let mut scope = self.service.to_exporter().build_scope(lifecycle.log.id, /* with_backups */ false)?;
-        let roster = scope.rosters.last().map_or(0, |(version, _)| version.0);
-        let mut partner_files = bundle::collect_roster_files(lifecycle, &self.service.catalog)?;
-        let membership_files = file_digest(&codec::encode(&(&scope.suspensions, &partner_files)));
-
-        // Leave out what earlier bundles have.
-        scope.rosters.retain(|(version, _)| version.0 >= previous.roster.min(roster));
-        if membership_files == previous.membership_files {
-            scope.suspensions.clear();
-            partner_files.clear();
-        }
-
-        // Writing advances `sizes` past the leaves that the bundle holds.
-        let path = directory.join(format!("{prefix}{}_{:06}.tar", scope.created.0, previous.bundles));
-        let mut bundle =
-            self.service.store.write_increment(BundleDestination::Archive(&path), &scope, &mut sizes, leaves_max)?;
-        for (path, chain) in &partner_files {
-            bundle.add_unlisted(path, chain)?;
-        }
-
-        let statement =
-            ExportStatement { manifest: bundle.digest(), log: scope.own, period: Period::default(), hubs: Vec::new() };
-        let signature = audit_bundle::sign_audit_bundle(lifecycle, &statement, scope.created).map_err(|error| {
-            ServiceError::usage_error(format!("cannot sign the bundle: {error}")).with_hint("run `cresset doctor`")
-        })?;
-        bundle.add_unlisted(SIGNATURE_PATH, &signature.to_bytes())?;
-
-        // The export has caught up if `sizes` has reached the end of every log.
-        let is_complete = bundle.finish()?.logs.iter().all(|listed| sizes.get(&listed.log) == Some(&listed.size.0));
+        let path = directory.join(format!("{prefix}{}_{:06}.tar", log.now(), saved.bundles));
+        let Increment { bundle, position, is_last } =
+            self.service.write_increment(&path, &previous, leaves_max, Period::default())?;
+        bundle.finish()?;
 
         // Save the position last, so that a failed export is repeated.
-        let sizes = sizes.iter().map(|(log, size)| (log.to_string(), *size)).collect();
-        let bundles = previous.bundles.saturating_add(1);
-        let position = ExportPosition { directory: directory.clone(), bundles, roster, sizes, membership_files };
+        let position = SavedPosition {
+            directory: directory.clone(),
+            bundles: saved.bundles.saturating_add(1),
+            roster: position.roster.0,
+            sizes: position.sizes.iter().map(|(log, size)| (log.to_string(), *size)).collect(),
+            membership_files: position.membership_files,
+        };
         self.save_position(&position).map_err(|error| build_write_error(&self.position_file, &error))?;
-        Ok(if is_complete { StepProgress::Idle } else { StepProgress::More })
+        Ok(if is_last { StepProgress::Idle } else { StepProgress::More })
     }
 
     /// Deletes expired bundles, and fails if the others still fill the configured space.
@@ -160,13 +135,13 @@ impl ScheduledExport {
     }
 
     /// Reads what has been exported. `None` if the file is unreadable, or describes another directory.
-    fn load_position(&self) -> Option<ExportPosition> {
+    fn load_position(&self) -> Option<SavedPosition> {
         let bytes = fs::read(&self.position_file).ok()?;
-        let position: ExportPosition = serde_json::from_slice(&bytes).ok()?;
+        let position: SavedPosition = serde_json::from_slice(&bytes).ok()?;
         if position.directory == self.config.directory { Some(position) } else { None }
     }
 
-    fn save_position(&self, position: &ExportPosition) -> io::Result<()> {
+    fn save_position(&self, position: &SavedPosition) -> io::Result<()> {
         // A position that outlived its bundle in a power cut would leave the auditor with a gap.
         fs::File::open(&self.config.directory)?.sync_all()?;
         let temporary = self.position_file.with_extension("new");

@@ -1,12 +1,20 @@
 use std::collections::BTreeSet;
+use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 
+use cresset_api::orders::OperatorActionLog;
+use cresset_crypto::EncryptionKeyPair;
 use cresset_gateway::connector::StepProgress;
 use cresset_hub::publish::request::PublishQuery;
-use cresset_protocol::ids::{LeafIndex, ObjectUuid};
+use cresset_hub::state::orders::OperatorDecision;
+use cresset_network::AuditHandler;
+use cresset_protocol::ids::{Country, LeafIndex, ObjectUuid};
+use cresset_protocol::log::audit_fetch::{ArchiveHead, AuditRefusal, ExportPosition};
+use cresset_protocol::membership::roster::{Associate, AssociateRole, RosterBody};
 use cresset_provenance::logs::peers::HeadObservation;
 use serde_json::{Value, json};
 
+use super::fetched::{AuditorsConfig, FetchedExport};
 use super::types::{TitleSelection, WAIT_S_MAX};
 use super::*;
 use crate::fixture::TestNode;
@@ -128,4 +136,85 @@ async fn scheduled_exports_resume_pause_when_full_and_delete_only_their_own_file
     node.pass(61);
     export(1).unwrap();
     assert!(manual.exists() && files().len() == 2, "{:?}", files());
+}
+
+/// Lists a new auditor in the next roster, as of now.
+fn list_auditor(node: &TestNode) -> Associate {
+    let log = &node.services.log;
+    let auditor = Associate {
+        name: "court".to_owned(),
+        role: AssociateRole::Auditor,
+        jurisdiction: Country::parse("EU").unwrap(),
+        encryption: EncryptionKeyPair::generate().unwrap().public().clone(),
+        vet_again: log.now(),
+    };
+    let mut body = log.membership.snapshot().roster.body().clone();
+    let predecessors = vec![log.membership.snapshot().roster.digest()];
+    body.admit_associate(auditor.clone());
+    body.version.0 += 1;
+    node.adopt_roster(&node.signed_roster(&RosterBody { issued: log.now(), predecessors, ..body })).unwrap();
+    auditor
+}
+
+fn fetch_handler(node: &TestNode, earlier_records: bool) -> FetchedExport {
+    FetchedExport::new(node.control.export.clone(), AuditorsConfig { earlier_records }, &node.config.data_dir)
+}
+
+/// Returns the head of an auditor's first archive, and which of the objects 1 to 3 it names.
+fn fetch(handler: &FetchedExport, auditor: &Associate) -> Result<(ArchiveHead, Vec<u8>), AuditRefusal> {
+    let (head, mut file) = handler.export(auditor, "the court's address", &ExportPosition::default())?;
+    let mut archive = Vec::new();
+    assert_eq!(file.read_to_end(&mut archive).unwrap() as u64, head.bytes);
+
+    let is_named = |number: &u8| {
+        let id = ObjectUuid::parse_hyphenated(&uuid(*number)).unwrap();
+        archive.windows(id.0.len()).any(|bytes| bytes == id.0)
+    };
+    Ok((head, (1..=3).filter(is_named).collect()))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_auditor_fetches_the_private_records_since_its_key_was_listed() {
+    let node = TestNode::start(|_| ()).await;
+    let log = &node.services.log;
+    publish(&node, 1, 1, "Before", "tlp:amber").await;
+    node.pass(30);
+    let (former_key, listed) = (list_auditor(&node), log.now());
+    publish(&node, 2, 1, "After", "tlp:amber").await;
+
+    let (head, objects) = fetch(&fetch_handler(&node, false), &former_key).unwrap();
+    assert_eq!((head.period.since, head.is_last, objects), (Some(listed), true, vec![2]));
+
+    node.pass(30);
+    let auditor = list_auditor(&node);
+    publish(&node, 3, 1, "After a new key", "tlp:amber").await;
+    assert_eq!(fetch(&fetch_handler(&node, false), &auditor).unwrap().1, [3]);
+
+    let (head, objects) = fetch(&fetch_handler(&node, true), &auditor).unwrap();
+    assert_eq!((head.period.since, objects), (None, vec![1, 2, 3]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_fetched_archive_is_recorded_and_none_is_too_large_or_passes_a_stop() {
+    let node = TestNode::start(|_| ()).await;
+    let auditor = list_auditor(&node);
+    publish(&node, 1, 1, "First", "tlp:amber").await;
+    let mut handler = fetch_handler(&node, false);
+    let (whole, _) = fetch(&handler, &auditor).unwrap();
+
+    handler.bytes_max = whole.bytes - 1;
+    let (part, _) = fetch(&handler, &auditor).unwrap();
+    assert!(part.bytes < whole.bytes && !part.is_last);
+    handler.bytes_max = 1;
+    assert_eq!(fetch(&handler, &auditor), Err(AuditRefusal::TooLarge));
+
+    let log = &node.services.log;
+    let stop = OperatorDecision { uid: 0, at: log.now(), reason: "a stolen key".to_owned() };
+    log.membership.update_restrictions(log.now(), |restrictions| restrictions.releases = Some(stop.clone())).unwrap();
+    assert_eq!(fetch(&fetch_handler(&node, false), &auditor), Err(AuditRefusal::Stopped));
+
+    let actions = OperatorActionLog::new(&node.services).list_actions().unwrap().orders;
+    let recorded = Vec::from_iter(actions.into_iter().map(|action| action.order).filter(|text| text.contains("court")));
+    let describe = |bytes| format!("send {bytes} bytes of records to the auditor court at the court's address");
+    assert_eq!(recorded, [whole.bytes, part.bytes].map(describe));
 }
