@@ -27,7 +27,7 @@ pub(crate) enum TrialError {
     Misp(#[source] ClientError),
     #[error("cannot write the report")]
     Page(#[from] askama::Error),
-    #[error("the trial was interrupted, and its hubs are deleted")]
+    #[error("the trial was interrupted")]
     Interrupted,
     #[error("the trial cannot go on")]
     Io(#[from] io::Error),

@@ -20,6 +20,7 @@ use cresset_control::documents::{FileOptions, ValidatedFiles};
 use cresset_control::publish::commands::publish_unattended;
 use cresset_misp::connector::PullPageQuery;
 use cresset_misp::control::PULL_PAGE;
+use cresset_policy::PolicySourceText;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
@@ -41,7 +42,7 @@ pub(crate) struct TrialArguments {
     /// A folder or files, as `cresset publish` takes them.
     folder: Vec<PathBuf>,
     /// Read the published events of this MISP server's own organisations. Nothing is written to it.
-    #[arg(long, value_name = "URL", requires = "key_file")]
+    #[arg(long, value_name = "URL", requires = "key_file", conflicts_with = "FileOptions")]
     misp: Option<Url>,
     /// File with an API key of the MISP server.
     #[arg(long, value_name = "FILE", conflicts_with = "folder")]
@@ -67,6 +68,8 @@ pub(crate) struct TrialArguments {
     /// Write the report and exit, without the console.
     #[arg(long)]
     once: bool,
+    #[command(flatten, next_help_heading = "Options for files")]
+    options: FileOptions,
 }
 
 #[derive(Serialize)]
@@ -80,6 +83,7 @@ struct TrialResult {
 
 pub(super) fn run_trial(arguments: &TrialArguments, output: Output) -> Result<ExitCode, TrialError> {
     // Mistakes in the arguments show before any hub starts.
+    arguments.policy.as_deref().map(PolicySourceText::read).transpose().map_err(CommandError::from)?;
     let source = Source::open(arguments)?;
     fs::create_dir_all(&arguments.out).map_err(|error| CommandError::file_error(&arguments.out, error))?;
 
@@ -93,7 +97,10 @@ pub(super) fn run_trial(arguments: &TrialArguments, output: Output) -> Result<Ex
         let work = cresset_tasks::spawn_blocking(move || publish_and_report(&for_work, startup, source));
         let result = tokio::select! {
             result = work => result.map_err(std::io::Error::from)??,
-            _ = interrupt.recv() => return Err(TrialError::Interrupted),
+            _ = interrupt.recv() => {
+                eprintln!("\nDeleting the trial's hubs.");
+                return Err(TrialError::Interrupted);
+            }
         };
 
         output.print(&result, format_result);
@@ -113,7 +120,7 @@ enum Source {
 impl Source {
     fn open(arguments: &TrialArguments) -> Result<Self, TrialError> {
         let Some(url) = &arguments.misp else {
-            let files = ValidatedFiles::read_and_validate(&arguments.folder, &FileOptions::default())?;
+            let files = ValidatedFiles::read_and_validate(&arguments.folder, &arguments.options)?;
             return Ok(Self::Files(Box::new(files)));
         };
 
