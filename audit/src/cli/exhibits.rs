@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use cresset_audit::exhibit::{self, EXHIBIT_BYTES_MAX, Exhibit};
+use cresset_audit::exhibit;
 use cresset_audit::replay::RetainedData;
 use cresset_audit::verdict::Verdict;
 use cresset_protocol::ids::{ConsortiumId, ObjectUuid};
+use cresset_protocol::log::exhibit::{EXHIBIT_BYTES_MAX, Exhibit};
 use cresset_protocol::object::cti::path_keys;
 use cresset_protocol::object::view::VerifiedView;
 use serde_json::{Value, json};
@@ -26,7 +27,7 @@ pub(super) struct ProveArgs {
     object: ObjectUuid,
     #[command(flatten)]
     audit: AuditArgs,
-    /// Add the document that another exhibit of this object encloses.
+    /// Add the document from the exhibit that `cresset show --proof` wrote.
     #[arg(long, value_name = "EXHIBIT")]
     document: Option<PathBuf>,
     /// Where to write the exhibit.
@@ -111,8 +112,13 @@ fn list_values(document: &VerifiedView) -> Value {
 
 /// A file that cannot be read as an exhibit is a mistake of the user's, and says nothing about any hub.
 fn read_exhibit(path: &Path) -> Result<Exhibit, AuditUsageError> {
-    read_file_with_size_limit(path, EXHIBIT_BYTES_MAX).and_then(|bytes| Exhibit::from_bytes(&bytes)).map_err(|error| {
-        let cause = format!("cannot use `{}`: {error:#}", path.display());
-        AuditUsageError::usage(&cause, "get a fresh copy of the file that `cresset-audit prove` wrote")
-    })
+    read_file_with_size_limit(path, EXHIBIT_BYTES_MAX).and_then(|bytes| Ok(Exhibit::from_bytes(&bytes)?)).map_err(
+        |error| {
+            let cause = format!("cannot use `{}`: {error:#}", path.display());
+            AuditUsageError::usage(
+                &cause,
+                "get a fresh copy of the file that `cresset show --proof` or `cresset-audit prove` wrote",
+            )
+        },
+    )
 }

@@ -7,6 +7,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, LogId, ObjectUuid, TreeSize};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::bundle::{LogPaths, Sidecar, decode_leaves};
+use cresset_protocol::log::exhibit::{EXHIBIT_BYTES_MAX, Exhibit, ExhibitRecord, RecordStamp};
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::merkle::prove_inclusion;
 use cresset_protocol::log::proof_file::ProofFile;
@@ -14,7 +15,6 @@ use cresset_protocol::log::slot::{SlotAudit, SlotShare};
 use cresset_protocol::log::tile::{TILE_WIDTH, TileId};
 use cresset_timestamp::{RESPONSE_BYTES_MAX, response_path};
 
-use super::file::{EXHIBIT_BYTES_MAX, Exhibit, ExhibitRecord, RecordStamp};
 use super::verify::verify;
 use crate::anchor::{Replica, Replicas};
 use crate::history::{AuditHistory, is_supersession};

@@ -3,9 +3,7 @@
 //! [`build`] takes the records from replayed bundles. [`verify`] needs nothing but the file and the consortium id.
 
 mod build;
-mod file;
 mod verify;
 
 pub use build::build;
-pub use file::{EXHIBIT_BYTES_MAX, Exhibit, ExhibitRecord, RecordStamp};
 pub use verify::{Fact, ProvenExhibit, verify};

@@ -9,6 +9,7 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{ConsortiumId, HubId, LogId, NodeHash, ObjectUuid};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::checkpoint::{Checkpoint, Origin, SignedCheckpoint};
+use cresset_protocol::log::exhibit::{Exhibit, ExhibitRecord};
 use cresset_protocol::log::fetch::FetchShare;
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::merkle::root_from_inclusion;
@@ -22,7 +23,6 @@ use cresset_protocol::object::view::{self, VerifiedView};
 use cresset_timestamp::{TimestampAuthorities, TimestampToken};
 use serde::Serialize;
 
-use super::file::{Exhibit, ExhibitRecord};
 use crate::evidence::chain_of_file;
 use crate::formatting::{HubNameTable, format_count, format_rfc3339, sanitise_for_terminal, withdrawal_class_name};
 use crate::membership::find_log_entry;

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use assert_cmd::Command;
-use cresset_audit::exhibit::{self, Exhibit};
+use cresset_audit::exhibit;
 use cresset_policy::Engine;
 use cresset_protocol::ids::{ConsortiumId, ObjectUuid, ObjectVersion, TreeSize};
 use cresset_protocol::log::checkpoint::Checkpoint;
+use cresset_protocol::log::exhibit::{EXHIBIT_BYTES_MAX, Exhibit};
 use cresset_protocol::log::leaf::WithdrawReason;
 use cresset_protocol::log::proof_file::ProofFile;
 use cresset_protocol::log::slot::{ReceiptOutcome, SlotStatement};
@@ -328,7 +329,7 @@ fn a_damaged_cut_or_oversized_file_is_refused_without_a_result() {
     }
 
     let large = std::fs::File::options().write(true).open(case.hubs.path("case.exhibit")).unwrap();
-    large.set_len(exhibit::EXHIBIT_BYTES_MAX as u64 + 1).unwrap();
+    large.set_len(EXHIBIT_BYTES_MAX as u64 + 1).unwrap();
     case.hubs.run("verify case.exhibit").expect(2, &["is longer than"]);
     compare_exhibit_command(&case.hubs.path("case.exhibit"), &case.consortium(), 2, "");
 }

@@ -182,23 +182,27 @@ impl LogQueryService {
     /// Builds a leaf's inclusion proof against the newest signed checkpoint that covers it.
     pub fn build_inclusion_proof(&self, query: ProofQuery) -> Result<ProofResponse, ServiceError> {
         let log = self.resolve_log_or_own(query.origin.as_deref())?;
+        Ok(ProofResponse { proof: self.prove_leaf(&log, LeafIndex(query.index))? })
+    }
+
+    /// The C2SP tlog-proof of a leaf.
+    pub(super) fn prove_leaf(&self, log: &LogId, index: LeafIndex) -> Result<String, ServiceError> {
         let store = &self.store;
-        let index = LeafIndex(query.index);
-        let tree = store.logs.tree(&log)?;
-        let head = store.logs.head(&log)?.filter(|head| head.head.size.0 > index.0 && head.head.size <= tree.size());
+        let tree = store.logs.tree(log)?;
+        let head = store.logs.head(log)?.filter(|head| head.head.size.0 > index.0 && head.head.size <= tree.size());
         let head = head.ok_or_else(|| {
             ServiceError::not_found("a signed checkpoint that covers that leaf")
                 .with_hint("`cresset log` shows how far the log is signed")
         })?;
         let path = prove_inclusion(&tree, index, head.head.size).map_err(ServiceError::integrity_error)?;
-        let proof = ProofFile { leaf: store.logs.entry(&log, index)?.leaf, index, path, note: head.note };
+        let proof = ProofFile { leaf: store.logs.entry(log, index)?.leaf, index, path, note: head.note };
         proof.verify().map_err(ServiceError::integrity_error)?;
-        Ok(ProofResponse { proof: proof.to_text() })
+        Ok(proof.to_text())
     }
 
     /// Returns the record behind a leaf of this hub's log (its opening), and the leaf's inclusion proof.
     pub(super) fn load_opening_with_proof(&self, index: LeafIndex) -> Result<(Opening, String), ServiceError> {
-        let proof = self.build_inclusion_proof(ProofQuery { index: index.0, origin: None })?.proof;
+        let proof = self.prove_leaf(&self.log.id, index)?;
         let opening = self.store.logs.entry(&self.log.id, index)?.opening;
         Ok((opening.ok_or_else(|| ServiceError::internal("the leaf's commitment opening is missing"))?, proof))
     }
@@ -481,17 +485,13 @@ pub fn run_export_tiles_command(
 }
 
 pub fn write_proof(client: &ControlClient, arguments: &ProveArguments) -> CommandResult {
-    let proof = fetch_proof(client, arguments.log.as_deref(), arguments.index)?;
+    let proof = client.call(PROVE, &ProofQuery { index: arguments.index, origin: arguments.log.clone() })?.proof;
     if let Some(file) = &arguments.out {
         files::write(file, proof.as_bytes())?;
     } else {
         cresset_cli::print_or_exit(proof.as_bytes());
     }
     Ok(ExitCode::Ok)
-}
-
-pub(crate) fn fetch_proof(client: &ControlClient, log: Option<&str>, index: u64) -> Result<String, CommandError> {
-    Ok(client.call(PROVE, &ProofQuery { index, origin: log.map(String::from) })?.proof)
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ pub(crate) mod commit;
 pub(crate) mod derived;
 pub(crate) mod erasure;
 mod error;
+pub mod exhibit;
 pub mod intake;
 mod locks;
 pub(crate) mod plan;

@@ -9,6 +9,7 @@ pub mod checkpoint;
 pub mod entry;
 pub mod events;
 pub mod evidence;
+pub mod exhibit;
 pub mod fetch;
 pub mod heads;
 pub mod key_period;

@@ -3,16 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use cresset_api::client::ControlClient;
+use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::output::publish::format_leaf_position;
 use cresset_api::{CommandError, CommandResult, ExitCode, Output, Table, files};
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_hub::publish::queued;
 use cresset_hub::text::{escape_untrusted, format_utc_time, title_with_exercise_marker};
 use cresset_interop::short_name;
+use data_encoding::BASE64;
 
+use super::exhibit::ExhibitQuery;
 use super::{Conversion, ObjectOverview, ObjectQuery, ObjectResponse, ObjectValue};
-use crate::log::{self, describe_log_witness_status};
+use crate::log::describe_log_witness_status;
 
 pub(crate) const EXAMPLES: &[&str] = &["cresset show 5f1c2d8e-0d3c-4a3d-9f5e-1f0a2b3c4d5e", "cresset show 5f1c2d8e -v"];
 
@@ -23,9 +25,12 @@ pub struct ShowArguments {
     /// Wait up to this many seconds for the object to arrive (at most 300).
     #[arg(long, value_name = "SECONDS")]
     wait: Option<u64>,
-    /// Also write a proof (C2SP tlog-proof) that the object is in its publisher's log.
+    /// Also write an exhibit for `cresset-audit verify`: the content that was released, with its signed records.
     #[arg(long, value_name = "FILE")]
     proof: Option<PathBuf>,
+    /// Enclose only what this hub was sent: its country or domain [default: what any hub was sent].
+    #[arg(long, value_name = "HUB", requires = "proof")]
+    sent_to: Option<String>,
     /// Also save its content as stored here: the rule file, the file shared unchanged, or the JSON document.
     #[arg(long, short, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -34,17 +39,14 @@ pub struct ShowArguments {
     convert_to: Option<String>,
 }
 
-/// Runs `cresset show`: fetches an object from the hub and prints it. If asked, also writes its content or the
-/// proof that it is in its publisher's log, or converts it to another format. The exit code is `Integrity` if the
-/// check of that proof failed.
+/// Runs `cresset show`: fetches an object from the hub and prints it. If asked, also writes its content or its
+/// exhibit, or converts it to another format. The exit code is `Integrity` if it is not in its publisher's log.
 pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Output) -> CommandResult {
     let answer =
         client.call(super::SHOW.at(&arguments.uuid), &ObjectQuery { wait_s: arguments.wait, version: None })?;
 
     if let Some(file) = &arguments.proof {
-        let leaf = &answer.summary.leaf;
-        let index = leaf.index.ok_or(CommandError::Unsigned)?;
-        files::write(file, log::fetch_proof(client, Some(&leaf.origin), index)?.as_bytes())?;
+        write_exhibit(client, &answer, arguments.sent_to.clone(), file)?;
     }
 
     // A log entry that is not signed yet (`Pending`) has no proof, which is not a sign of damage.
@@ -64,6 +66,23 @@ pub fn show_object(client: &ControlClient, arguments: &ShowArguments, output: Ou
 
     output.print(&answer, |answer| render_object(answer, output.verbose));
     Ok(exit_code)
+}
+
+fn write_exhibit(
+    client: &ControlClient,
+    answer: &ObjectResponse,
+    sent_to: Option<String>,
+    path: &Path,
+) -> Result<(), CommandError> {
+    if answer.anchoring.level == AnchoringLevel::Pending {
+        return Err(CommandError::Unsigned);
+    }
+
+    let exhibit = client.call(super::EXHIBIT.at(&answer.summary.uuid), &ExhibitQuery { sent_to })?;
+    if exhibit.views == 0 {
+        eprintln!("note: the exhibit has no content: no hub was sent any, or this hub no longer has it as it was sent");
+    }
+    files::write_private(path, &BASE64.decode(exhibit.file.as_bytes()).map_err(|_| ClientError::Cut)?)
 }
 
 /// Writes the file that an object wraps, or else its JSON document.

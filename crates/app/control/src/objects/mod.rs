@@ -1,6 +1,7 @@
 //! Reading one stored object: with its proof and an overview, or converted to another format.
 
 pub mod commands;
+mod exhibit;
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -33,6 +34,7 @@ use cresset_provenance::objects::ObjectRecord;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use self::exhibit::{ExhibitQuery, ExhibitResponse};
 use crate::log::{Anchoring, LogQueryService};
 
 const WAIT_S_MAX: u64 = 300;
@@ -58,6 +60,10 @@ const SHOW: Operation<ObjectQuery, ObjectResponse> = Operation::get("/v1/objects
 /// Response: the newest version as a `stix` bundle or a `misp` event in `native`, and what that lacks in `losses`.
 const CONVERT: Operation<(), Conversion> = Operation::get("/v1/objects/{uuid}/as/{format}");
 
+/// Request: `sent_to`, a hub whose view alone is enclosed.
+/// Response: the exhibit of the newest version as `file`, in Base64, and the number of `views` that it encloses.
+const EXHIBIT: Operation<ExhibitQuery, ExhibitResponse> = Operation::get("/v1/objects/{uuid}/exhibit");
+
 pub(crate) fn routes(objects: ObjectQueryService) -> Router {
     Routes::new(objects)
         .awaiting(SHOW, async |objects, call, query| {
@@ -66,6 +72,10 @@ pub(crate) fn routes(objects: ObjectQueryService) -> Router {
         })
         .blocking(CONVERT, |objects, call, ()| {
             convert_stored_object(&objects.catalog, &objects.log.activity, call.id(), call.second_id())
+        })
+        .blocking(EXHIBIT, |objects, call, query| {
+            let uuid = resolve_uuid(&objects.catalog, call.id())?;
+            objects.build_exhibit(&objects.find_newest_record(&uuid, ObjectVersion(0))?, &query)
         })
         .finish()
 }

@@ -209,8 +209,8 @@ pub(crate) fn rebuild_whole_view(
     Ok(None)
 }
 
-/// An announced view of a local version that is neither withdrawn nor expired.
-struct SentView {
+/// A view of a local version that has been sent.
+pub(in crate::publish) struct SentView {
     copy: ObjectRef,
     object: CtiObject,
     seed: AttributeSeed,
@@ -220,7 +220,7 @@ struct SentView {
 
 impl SentView {
     /// Loads all that is needed to build the view at `leaf` again.
-    fn open(
+    pub(in crate::publish) fn open(
         service: &Publisher,
         copy: &ObjectRecord,
         leaf: &ReleasedView,
@@ -233,7 +233,7 @@ impl SentView {
         Ok(plan.map(|plan| Self { copy: copy.object, object, seed, table, plan }))
     }
 
-    fn rebuild_payload(&self, service: &Publisher) -> Result<Option<Vec<u8>>, PublishError> {
+    pub(in crate::publish) fn rebuild_payload(&self, service: &Publisher) -> Result<Option<Vec<u8>>, PublishError> {
         let object = &self.object;
         let keep = self.plan.payload_filter_in(service.catalog.formats.schema(&object.media_type), object);
         let is_full = object.units.iter().enumerate().all(|(number, unit)| {

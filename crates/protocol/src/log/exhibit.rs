@@ -1,13 +1,15 @@
-//! The file format of an exhibit. Nothing in it is trusted before it is verified.
+//! The file format of an exhibit (`protocol-spec/25-exhibits.md`). Nothing in it is trusted before it is verified.
 
-use anyhow::{Context, Result, ensure};
-use cresset_protocol::codec;
-use cresset_protocol::ids::{LogId, NodeHash, ObjectUuid, TreeSize};
-use cresset_protocol::log::record::{AuditPart, Opening};
-use cresset_protocol::log::slot::ProvenStatement;
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
-use sha2::{Digest, Sha256};
+use thiserror::Error;
+
+use crate::codec::{self, CodecError};
+use crate::diagnostic::ensure;
+use crate::hash::sha256;
+use crate::ids::{LogId, NodeHash, ObjectUuid, TreeSize};
+use crate::log::record::{AuditPart, Opening};
+use crate::log::slot::ProvenStatement;
 
 const FIRST_LINE: &[u8] = b"cresset-exhibit/1\n";
 /// Maximum size of the file. A record takes about 6 kB.
@@ -66,17 +68,27 @@ impl Exhibit {
     /// The file. Its checksum proves nothing, but tells a damaged copy from a forgery.
     pub fn to_bytes(&self) -> Vec<u8> {
         let body = codec::encode(self);
-        [FIRST_LINE, &body, &Sha256::digest(&body)].concat()
+        [FIRST_LINE, &body, &sha256(&[&body])].concat()
     }
 
     /// Reads a file.
     ///
     /// # Errors
     /// It is another kind of file, damaged, cut short, or too large.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self> {
-        let rest = bytes.strip_prefix(FIRST_LINE).context("it is not an exhibit of this version")?;
-        let (body, checksum) = rest.split_last_chunk::<32>().context("it is cut short")?;
-        ensure!(Sha256::digest(body)[..] == *checksum, "it is damaged or cut short");
-        codec::decode(body, EXHIBIT_BYTES_MAX).context("it is malformed")
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, ExhibitError> {
+        let rest = bytes.strip_prefix(FIRST_LINE).ok_or(ExhibitError::OtherFile)?;
+        let (body, checksum) = rest.split_last_chunk::<32>().ok_or(ExhibitError::Damaged)?;
+        ensure(sha256(&[body]) == *checksum, ExhibitError::Damaged)?;
+        Ok(codec::decode(body, EXHIBIT_BYTES_MAX)?)
     }
+}
+
+#[derive(Debug, Error)]
+pub enum ExhibitError {
+    #[error("it is not an exhibit of this version")]
+    OtherFile,
+    #[error("it is damaged or cut short")]
+    Damaged,
+    #[error("it is malformed")]
+    Malformed(#[from] CodecError),
 }
