@@ -1,5 +1,6 @@
 //! The policy engine: evaluates the active Cedar policy bundles and caches the decisions.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -57,6 +58,8 @@ pub struct Engine {
     sharing: SharingTable,
     mentions_sector: bool,
     mentions_public_body: bool,
+    /// Whether a rule reads when an embargo or a retention period ends, and not only whether it has.
+    mentions_deadline: bool,
     entity_builder: EntityBuilder,
     cache: RwLock<HashMap<[u8; 32], Arc<Decision>>>,
 }
@@ -316,15 +319,20 @@ impl Engine {
         rules
     }
 
-    /// Hashes the canonical input. Unless a policy reads `context.now` or `resource.logged`, the time is reduced to whether the
-    /// embargo and the retention period have ended.
-    fn compute_cache_key(&self, input: &DecisionInput) -> [u8; 32] {
+    /// Hashes the canonical input. Times that no policy reads are reduced to whether the embargo and the retention period
+    /// have ended.
+    pub(crate) fn compute_cache_key(&self, input: &DecisionInput) -> [u8; 32] {
+        let mut marking = Cow::Borrowed(&input.marking);
+        if !self.mentions_deadline && marking.not_before.or(marking.destroy_by).is_some() {
+            marking = Cow::Owned(MarkingClass { not_before: None, destroy_by: None, ..input.marking.clone() });
+        }
+
         let s = &input.situation;
         let phase = (is_embargoed(&input.marking, s), is_expired(&input.marking, s));
         let times = self.reads_clock.then_some((s.now, s.object.logged));
         let source = self.filter_source(s.object.source.as_deref());
         let canonical = codec::encode(&(
-            (input.question, &input.marking, &input.principal, phase, times, source),
+            (input.question, &*marking, &input.principal, phase, times, source),
             (s.lane, s.only, &s.addressed_groups, s.own_country, &s.own_groups, s.own_hub),
             (s.exercise, s.direct, s.owner, s.object.kind, s.object.origin, s.object.anchoring, s.surface),
         ));

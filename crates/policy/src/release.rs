@@ -257,11 +257,16 @@ impl ReleaseAudit {
 
     /// Groups recipients by their released classes and content-changing obligations. Omits hubs that get nothing.
     pub fn groups_of_recipients(&self) -> BTreeMap<BTreeMap<u32, BTreeSet<Obligation>>, Vec<HubId>> {
+        let count = self.recipients.len();
+        let answers = |recipient| self.decisions.iter().skip(recipient).step_by(count);
+
+        // Most neighbours in the table have the same answers, which are then read only once.
         let mut groups: BTreeMap<_, Vec<HubId>> = BTreeMap::new();
-        for (index, recipient) in self.recipients.iter().enumerate() {
-            let released = self.collect_redactions_by_released_class(index);
+        let numbered = Vec::from_iter(self.recipients.iter().enumerate());
+        for alike in numbered.chunk_by(|(one, _), (next, _)| answers(*one).eq(answers(*next))) {
+            let released = alike.first().map_or_default(|(index, _)| self.collect_redactions_by_released_class(*index));
             if !released.is_empty() {
-                groups.entry(released).or_default().push(recipient.hub);
+                groups.entry(released).or_default().extend(alike.iter().map(|(_, recipient)| recipient.hub));
             }
         }
         groups

@@ -5,13 +5,16 @@
 //! points to the earlier behaviour: a copy of the code that changed, or the earlier Cedar as a renamed dependency. A new baseline
 //! alone needs no new engine, because records name their bundles by digest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use cresset_protocol::codec;
+use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{HubId, PolicyDigest};
 
 use crate::bundle::PolicyBundle;
 use crate::engine::Engine;
+use crate::input::{CarrierScope, DecisionInput};
 use crate::release::{RecordedDecision, ReleaseAudit, strip_engine_suffixes};
 
 /// An engine that decisions can be replayed with.
@@ -30,12 +33,18 @@ pub fn engine_versions() -> impl Iterator<Item = &'static str> {
     EVALUATORS.iter().map(|evaluator| evaluator.name)
 }
 
+/// Limits of the caches. A full one is cleared, which affects only speed.
+const ENGINES_CACHED_MAX: usize = 16;
+const TABLES_CACHED_MAX: usize = 1 << 16;
+
 /// The policy bundles available to an auditor, by digest.
 #[derive(Clone, Debug, Default)]
 pub struct BundleSet {
     bundles: BTreeMap<PolicyDigest, PolicyBundle>,
-    /// Caches the most recent engine, because thousands of consecutive records use the same bundles.
-    last: Arc<Mutex<Option<Arc<Engine>>>>,
+    /// Thousands of records use the same bundles, and threads may be on both sides of a change.
+    engines: Arc<Mutex<Vec<Arc<Engine>>>>,
+    /// The number of decisions in each confirmed table, by [`digest_decisions`].
+    confirmed: Arc<Mutex<HashMap<[u8; 32], usize>>>,
 }
 
 impl BundleSet {
@@ -63,8 +72,8 @@ impl BundleSet {
     /// # Errors
     /// A message if a bundle is missing or fails to load.
     pub fn engine(&self, digests: &[PolicyDigest]) -> Result<Arc<Engine>, String> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(engine) = last.as_ref().filter(|engine| engine.bundles() == digests) {
+        let mut engines = self.engines.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(engine) = engines.iter().find(|engine| engine.bundles() == digests) {
             return Ok(Arc::clone(engine));
         }
 
@@ -72,8 +81,30 @@ impl BundleSet {
             |digest| self.get(digest).cloned().ok_or_else(|| format!("policy bundle `{digest}` is not available"));
         let bundles: Vec<PolicyBundle> = digests.iter().map(bundle).collect::<Result<_, _>>()?;
         let engine = Arc::new(Engine::with_bundles(&bundles).map_err(|e| e.to_string())?);
-        *last = Some(Arc::clone(&engine));
+        if engines.len() >= ENGINES_CACHED_MAX {
+            engines.clear();
+        }
+        engines.push(Arc::clone(&engine));
         Ok(engine)
+    }
+
+    /// [`replay_decisions`], unless a table with the same questions and answers has been confirmed.
+    fn replay_once(&self, audit: &ReleaseAudit, engine: &Engine) -> ReplayResult {
+        let digest = digest_decisions(audit, engine);
+        let lock = || self.confirmed.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(&decisions) = lock().get(&digest) {
+            return ReplayResult::Confirmed { decisions };
+        }
+
+        let result = replay_decisions(audit, engine);
+        if let ReplayResult::Confirmed { decisions } = result {
+            let mut confirmed = lock();
+            if confirmed.len() >= TABLES_CACHED_MAX {
+                confirmed.clear();
+            }
+            confirmed.insert(digest, decisions);
+        }
+        result
     }
 }
 
@@ -125,9 +156,22 @@ fn replay_with_current_engine(audit: &ReleaseAudit, bundles: &BundleSet) -> Repl
         Ok(engine) if engine.schema_digest() != audit.schema => {
             ReplayResult::Malformed { reason: "the schema digest does not match the bundles".to_owned() }
         }
-        Ok(engine) => replay_decisions(audit, &engine),
+        Ok(engine) => bundles.replay_once(audit, &engine),
         Err(reason) => ReplayResult::NotReplayed { reason },
     }
+}
+
+/// Hashes all that [`replay_decisions`] depends on. The engine knows what its rules see of a class and of the situation.
+fn digest_decisions(audit: &ReleaseAudit, engine: &Engine) -> [u8; 32] {
+    let mut encoded = codec::encode(&(
+        (&audit.engine, &audit.bundles, audit.ceiling),
+        (&audit.recipients, &audit.answers, &audit.decisions, &audit.relay),
+    ));
+    for class in &audit.classes {
+        let input = DecisionInput::relay(class.clone(), CarrierScope::All, audit.build_decision_context());
+        encoded.extend(engine.compute_cache_key(&input));
+    }
+    sha256(&[&encoded])
 }
 
 /// Evaluates every logged decision again with `engine`, and reports the first that comes out differently.

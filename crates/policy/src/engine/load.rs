@@ -96,6 +96,7 @@ impl EngineBuilder {
             sharing: SharingTable::default(),
             mentions_sector: false,
             mentions_public_body: false,
+            mentions_deadline: false,
             schema,
             entity_builder,
             cache: RwLock::default(),
@@ -230,10 +231,11 @@ impl EngineBuilder {
         self.engine.reads_anchoring |= reads_attribute(policy, "resource", "anchoring");
         self.engine.reads_source |= reads_attribute(policy, "resource", "source");
 
-        // Search the whole rule, because it can reach the principal through any expression.
+        // Search the whole rule, because it can reach an entity through any expression.
         let whole_rule = policy.to_string();
         self.engine.mentions_sector |= whole_rule.contains("sector");
         self.engine.mentions_public_body |= whole_rule.contains("publicBody");
+        self.engine.mentions_deadline |= whole_rule.contains("notBefore") || whole_rule.contains("destroyBy");
     }
 
     fn parse_obligation(&self, policy: &Policy) -> Result<Option<Obligation>, RuleAnnotationError> {

@@ -99,6 +99,25 @@ fn the_cache_never_outlives_what_time_changes() {
 }
 
 #[test]
+fn deadlines_share_a_cached_decision_unless_a_rule_reads_them() {
+    let permits = |engine: &Engine, seconds: u64| {
+        let rules = HandlingRules { destroy_by: Some(UnixSeconds(NOW.0 + seconds)), ..HandlingRules::new(Tlp::Green) };
+        release(engine, &stated(rules), hub(), situation()).is_permit()
+    };
+
+    let engine = Engine::baseline().unwrap();
+    assert!(permits(&engine, 5) && permits(&engine, 6) && !permits(&engine, 0));
+    assert_eq!(engine.cache.read().unwrap().len(), 2);
+
+    let strict = national(
+        r#"@id("long") @words("x") forbid (principal, action == Action::"release", resource)
+        when { resource has destroyBy && resource.destroyBy > 1790000005 };"#,
+    );
+    let strict = strict.unwrap();
+    assert!(permits(&strict, 5) && !permits(&strict, 6));
+}
+
+#[test]
 fn inputs_and_entities_fit_the_schema() {
     let engine = Engine::baseline().unwrap();
     for seed in 0..500 {
