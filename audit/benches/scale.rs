@@ -1,10 +1,11 @@
-//! Time and peak memory of `cresset-audit` on a large archive, and on one of a tenth of the size.
+//! Time and peak memory of `cresset-audit` on a large archive of 27 hubs, and on one of a tenth of the size.
 //!
-//! `make bench-large` runs it with a million leaves, `make bench-micro` with a tenth of that.
+//! `make bench-large` runs it with a million leaves, `make bench-micro` with a tenth of that. `CRESSET_BENCH_KEEP` names a
+//! directory that keeps the archives and the consortium id, so that another release can replay them.
 //!
 //! A tenth of the leaves are RELEASE records of the audited hub, each with several decisions. As many decisions as there are
-//! releases have inputs that never repeat, so the policy engine's cache cannot answer them. The other hubs' logs are mirrors; the
-//! audited hub has logged a receipt for each of their views. There is a checkpoint for every 125 leaves.
+//! releases are about a retention date that never repeats. The other hubs' logs are mirrors; the audited hub has logged a receipt
+//! for each of their views. There is a checkpoint for every 125 leaves.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "benches fail loudly")]
 
 #[path = "../tests/support/mod.rs"]
@@ -14,31 +15,36 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use cresset_policy::PolicyBundle;
 use cresset_protocol::envelope::{Addressing, RelayScope, header_digest_of_wire};
 use cresset_protocol::ids::{AudienceId, Binding, Commitment, LeafIndex, UnixSeconds};
 use cresset_protocol::log::leaf::{Leaf, LeafFlags, LeafKind};
 use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Tlp};
 
+use support::story::{AuditFixture, policy};
 use support::traffic::TrafficFixture;
 
 const LEAVES_LARGE: u64 = 1_000_000;
 const LEAVES_SMALL: u64 = 100_000;
-/// Leaves of all four logs between two heartbeats.
-const ROUND_LEAVES: u64 = 1_000;
+const HUBS: u64 = 27;
+/// Leaves of all logs between two heartbeats, in which each hub signs twice.
+const ROUND_LEAVES: u64 = 250 * HUBS;
 const ROUND_RELEASES: u64 = ROUND_LEAVES / 10;
-/// A release of one marking has four decisions: three recipients, and who may relay it.
-const UNIQUE_EVERY: u64 = 4;
+/// A release of one marking has a decision for each other hub, and one on who may relay it.
+const UNIQUE_EVERY: u64 = HUBS;
 
-const SECONDS_TARGET: f64 = 60.0;
-const MIB_TARGET: u64 = 256;
+const SECONDS_TARGET: f64 = 25.0;
+const MIB_TARGET: u64 = 1_024;
 const GROWTH_TARGET: f64 = 12.0;
 
 fn main() {
     let leaves = if std::env::var_os("CRESSET_BENCH_LARGE").is_some() { LEAVES_LARGE } else { LEAVES_SMALL };
     let temporary = tempfile::tempdir().unwrap();
-    let directory = temporary.path();
-    let mut traffic = TrafficFixture::begin();
+    let kept = std::env::var_os("CRESSET_BENCH_KEEP");
+    let directory = kept.as_ref().map_or(temporary.path(), Path::new);
+    let story = AuditFixture::begin_with_hubs(HUBS as u8, &[policy(&[PolicyBundle::baseline()])]);
+    let mut traffic = TrafficFixture::continuing(story);
     let [small, large] = [leaves / 10, leaves].map(|leaves| {
         grow(&mut traffic, leaves);
         let archive = directory.join(format!("{leaves}.tar"));
@@ -46,6 +52,7 @@ fn main() {
         archive
     });
     let consortium = traffic.story.consortium.id.to_string();
+    std::fs::write(directory.join("consortium.id"), &consortium).unwrap();
     drop(traffic);
 
     let result = directory.join("result");
@@ -74,9 +81,9 @@ fn grow(traffic: &mut TrafficFixture, leaves: u64) {
                 _ => traffic.share(0, &[green], &[]),
             };
         }
-        // Two leaves each; the heartbeat adds eight.
-        for number in 0..(end - 8 - size(traffic)).div_ceil(2) {
-            mirrored_release(traffic, 1 + number as usize % 3);
+        // Two leaves each; the heartbeat adds two for each hub.
+        for number in 0..(end - 2 * HUBS - size(traffic)).div_ceil(2) {
+            mirrored_release(traffic, (1 + number % (HUBS - 1)) as usize);
         }
         traffic.heartbeat();
         traffic.set_clocks(traffic.now + 600);

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use cresset_policy::bundle::BUNDLE_BYTES_MAX as POLICY_BYTES_MAX;
 use cresset_protocol::ids::{LogId, PolicyDigest, TreeSize};
@@ -11,8 +12,8 @@ use cresset_protocol::limits::{
     ROSTER_FRAME_BYTES_MAX, SHARE_BYTES_MAX,
 };
 use cresset_protocol::log::bundle::{
-    BundleError, BundleManifest, BundledFile, BundledLog, MANIFEST_PATH, SUSPENSIONS_BYTES_MAX, SUSPENSIONS_PATH,
-    Sidecar, file_digest,
+    BundleError, BundleManifest, BundledLog, MANIFEST_PATH, SUSPENSIONS_BYTES_MAX, SUSPENSIONS_PATH, Sidecar,
+    file_digest,
 };
 use cresset_protocol::log::bundle_signature::{SIGNATURE_BYTES_MAX, SIGNATURE_PATH};
 use cresset_protocol::log::leaf::LEAF_BYTES;
@@ -24,7 +25,19 @@ use crate::request::{ProgressObserver, ReplayStage, StageProgress};
 use crate::source::{ArchiveError, BundleSource, SourceError, TarBundle};
 use crate::verdict::Verdict;
 
-/// A bundle whose files all match the digests in its manifest.
+/// Reading a bundle of up to this size twice costs next to nothing, and has it refused at once if it is damaged.
+const SMALL_BYTES_MAX: u64 = 1 << 20;
+
+/// When the files of a bundle are compared with its manifest.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FileCheck {
+    /// All before any is used, which names the first fault but reads each twice.
+    First,
+    /// Each when it is read. The bundle counts only if it is [intact](Bundle::is_intact) in the end.
+    WhenRead,
+}
+
+/// A bundle. It gives out no file that differs from the digest in its manifest.
 pub struct Bundle<'s> {
     files: Files<'s>,
     manifest: BundleManifest,
@@ -33,14 +46,14 @@ pub struct Bundle<'s> {
 }
 
 enum Files<'s> {
-    /// One export, whose manifest lists its files.
-    Listed(&'s dyn BundleSource),
+    /// One export, with a flag for each file in its manifest that has been verified.
+    Listed(&'s dyn BundleSource, Vec<AtomicBool>),
     /// Many exports of one hub. The manifest lists only the logs, and may mark several generations as the hub's own.
     Joined(Box<dyn JoinedSource>),
 }
 
 /// The files of a whole bundle, as many archives provide them together.
-pub(crate) trait JoinedSource {
+pub(crate) trait JoinedSource: Sync {
     /// The archives, oldest first.
     fn parts(&self) -> &[BundlePart];
     fn totals(&self) -> FileTotals;
@@ -48,6 +61,7 @@ pub(crate) trait JoinedSource {
     fn listed_paths(&self) -> &BTreeSet<String>;
     fn has_audit_parts(&self, log: &LogId) -> bool;
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BundleReadError>;
+    fn is_intact(&self) -> bool;
     /// The paths that [`Self::read_unlisted`] finds.
     fn unlisted_paths(&self) -> BTreeSet<String>;
     fn read_unlisted(&self, path: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, SourceError>;
@@ -55,7 +69,7 @@ pub(crate) trait JoinedSource {
 
 /// One archive of a joined bundle.
 pub(crate) struct BundlePart {
-    pub(crate) path: Rc<Path>,
+    pub(crate) path: Arc<Path>,
     /// The digest of its manifest.
     pub(crate) digest: [u8; 32],
 }
@@ -100,7 +114,7 @@ impl<'s> Bundle<'s> {
     /// The archives of a joined bundle, oldest first. Empty for any other.
     pub(crate) fn parts(&self) -> &[BundlePart] {
         match &self.files {
-            Files::Listed(_) => &[],
+            Files::Listed(..) => &[],
             Files::Joined(source) => source.parts(),
         }
     }
@@ -119,7 +133,7 @@ impl<'s> Bundle<'s> {
     /// # Errors
     /// Returns a [`BundleReadError`] for the first mismatch with the manifest.
     pub fn open(source: &'s dyn BundleSource) -> Result<Self, BundleReadError> {
-        Self::open_with_progress(source, None)
+        Self::open_with_progress(source, FileCheck::First, None)
     }
 
     /// Reads only the manifest and the signature, and lists the source's paths. Each other file is verified when it is read.
@@ -138,31 +152,34 @@ impl<'s> Bundle<'s> {
             Some(path) => Some(source.read(path, SIGNATURE_BYTES_MAX)?),
             None => None,
         };
-        Ok((Self { files: Files::Listed(source), manifest, digest, signature }, found))
+        let verified = manifest.files.iter().map(|_| AtomicBool::default()).collect();
+        Ok((Self { files: Files::Listed(source, verified), manifest, digest, signature }, found))
     }
 
     /// Opens a bundle, the set of files that a hub exports for its auditor. The bundle's manifest lists each file
     /// with its hash; opening fails if a listed file is missing or altered, or if a bundle file is not listed.
-    /// Since this reads every file, it reports progress to `observer`.
+    /// Since this may read every file, it reports progress to `observer`.
     pub(crate) fn open_with_progress(
         source: &'s dyn BundleSource,
+        check: FileCheck,
         observer: Option<ProgressObserver<'_>>,
     ) -> Result<Self, BundleReadError> {
         let (bundle, present_paths) = Self::open_lazily(source)?;
         let progress = StageProgress::new(observer, ReplayStage::Files, bundle.manifest.files.len() as u64);
+        let reads_now = check == FileCheck::First || bundle.count_files().bytes <= SMALL_BYTES_MAX;
 
         // Collect the missing files before failing, so that the error can say how many there are.
         let mut missing = Vec::new();
-        for BundledFile { path, .. } in &bundle.manifest.files {
+        for file in &bundle.manifest.files {
             progress.advance(1);
-            if present_paths.contains(path) {
-                // Reading a file verifies its digest.
-                bundle.read(path)?;
-            } else {
+            if !present_paths.contains(&file.path) {
                 // Links are not followed, so a file below one only seems to be missing. That gets an error of its
                 // own.
-                check_no_symlinked_parent(path, &present_paths)?;
-                missing.push(path.clone());
+                check_no_symlinked_parent(&file.path, &present_paths)?;
+                missing.push(file.path.clone());
+            } else if reads_now || bundle.size_limit(&file.path).is_none_or(|max| file.bytes > max as u64) {
+                // Reading a file verifies its name, size and digest.
+                bundle.read(&file.path)?;
             }
         }
         match missing.as_slice() {
@@ -177,6 +194,15 @@ impl<'s> Bundle<'s> {
         match present_paths.iter().find(|path| bundle.is_omitted_from_manifest(path)) {
             Some(path) => Err(BundleReadError::Surplus(path.clone())),
             None => Ok(bundle),
+        }
+    }
+
+    /// Whether all files match the manifest. Reads those that have not been verified yet.
+    pub(crate) fn is_intact(&self) -> bool {
+        match &self.files {
+            Files::Listed(_, verified) => std::iter::zip(&self.manifest.files, verified)
+                .all(|(file, is_verified)| is_verified.load(Ordering::Relaxed) || self.read(&file.path).is_ok()),
+            Files::Joined(source) => source.is_intact(),
         }
     }
 
@@ -195,7 +221,7 @@ impl<'s> Bundle<'s> {
 
     pub(crate) fn has_audit_parts(&self, log: &LogId) -> bool {
         match &self.files {
-            Files::Listed(_) => self.below(&format!("logs/{log}/audit/")).next().is_some(),
+            Files::Listed(..) => self.below(&format!("logs/{log}/audit/")).next().is_some(),
             Files::Joined(source) => source.has_audit_parts(log),
         }
     }
@@ -221,7 +247,7 @@ impl<'s> Bundle<'s> {
         bytes_max: usize,
     ) -> Result<Option<Vec<u8>>, SourceError> {
         let source = match &self.files {
-            Files::Listed(source) => source,
+            Files::Listed(source, _) => source,
             Files::Joined(source) => return source.read_unlisted(path, bytes_max),
         };
 
@@ -234,26 +260,33 @@ impl<'s> Bundle<'s> {
     /// The sizes at which each log has a time stamp. The manifest does not list those files, so their names are used.
     pub(crate) fn list_time_stamps(&self) -> Result<BTreeSet<(LogId, TreeSize)>, SourceError> {
         let paths = match &self.files {
-            Files::Listed(source) => source.paths(2 * BUNDLE_FILES_MAX)?,
+            Files::Listed(source, _) => source.paths(2 * BUNDLE_FILES_MAX)?,
             Files::Joined(source) => source.unlisted_paths(),
         };
         Ok(paths.iter().filter_map(|path| cresset_timestamp::parse_response_path(path)).collect())
     }
 
-    /// Reads a file and verifies its digest again, since it may have changed. `None` if the manifest does not list it.
+    /// Reads a file and verifies its digest, each time, since it may have changed. `None` if the manifest does not list it.
     ///
     /// # Errors
     /// Returns a [`BundleReadError`] if the file is unreadable or does not match the manifest.
     pub fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BundleReadError> {
-        let source = match &self.files {
-            Files::Listed(source) => source,
+        let (source, verified) = match &self.files {
+            Files::Listed(source, verified) => (source, verified),
             Files::Joined(source) => return source.read(path),
         };
 
         let Some(file) = self.manifest.file(path) else { return Ok(None) };
         let max = self.size_limit(path).ok_or_else(|| BundleReadError::Unknown(path.to_owned()))?;
         let content = source.read(path, max)?;
-        if file.matches(&content) { Ok(Some(content)) } else { Err(BundleReadError::Digest(path.to_owned())) }
+        if !file.matches(&content) {
+            return Err(BundleReadError::Digest(path.to_owned()));
+        }
+
+        if let Some(is_verified) = self.manifest.files.element_offset(file).and_then(|at| verified.get(at)) {
+            is_verified.store(true, Ordering::Relaxed);
+        }
+        Ok(Some(content))
     }
 
     /// Reads a file that the manifest must list.
@@ -269,7 +302,7 @@ impl<'s> Bundle<'s> {
         let from = self.manifest.files.partition_point(|file| file.path.as_str() < prefix);
         let files = self.manifest.files.get(from..).unwrap_or_default();
         let joined = match &self.files {
-            Files::Listed(_) => Default::default(),
+            Files::Listed(..) => Default::default(),
             Files::Joined(source) => source.listed_paths().range(prefix.to_owned()..),
         };
 

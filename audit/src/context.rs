@@ -16,6 +16,7 @@ use data_encoding::HEXLOWER;
 use serde::Serialize;
 
 use crate::bundle::Bundle;
+use crate::checkpoints::VerifiedNotes;
 use crate::facts::RetainedData;
 use crate::formatting::{HubNameTable, format_error, sanitise_for_terminal};
 use crate::journey::{DeferredStatements, JourneyIndex};
@@ -47,6 +48,8 @@ pub(crate) struct ReplayContext<'a> {
     pub(crate) signatures: BTreeMap<[u8; 32], VerifiedBundleSignature>,
     pub(crate) keep: RetainedData,
     pub(crate) progress: StageProgress<'a>,
+    pub(crate) threads: usize,
+    pub(crate) verified_notes: VerifiedNotes,
 }
 
 impl ReplayContext<'_> {

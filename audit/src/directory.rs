@@ -7,9 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use cresset_protocol::ids::{ConsortiumId, LogId, NodeHash, RosterVersion, TreeSize, UnixSeconds};
 use cresset_protocol::log::bundle::{
@@ -18,7 +20,7 @@ use cresset_protocol::log::bundle::{
 use cresset_protocol::log::merkle::{leaf_hash, root_over};
 use cresset_protocol::log::tile::{TILE_WIDTH, TileId, parse_number_path};
 
-use crate::bundle::{Bundle, BundlePart, BundleReadError, FileTotals, JoinedSource, format_archive_name};
+use crate::bundle::{Bundle, BundlePart, BundleReadError, FileCheck, FileTotals, JoinedSource, format_archive_name};
 use crate::request::{ProgressObserver, ReplayStage, StageProgress};
 use crate::source::{ArchiveError, BundleSource, PARTNERS_DIRECTORY, SourceError, TITLES_PATH, TarBundle};
 use crate::tiles::split_encoded_leaves;
@@ -34,9 +36,10 @@ struct ArchiveOrder {
     digest: [u8; 32],
 }
 
-/// Verifies the files of all archives, and returns one bundle for each exporting hub.
+/// Opens all archives, and returns one bundle for each exporting hub.
 pub(crate) fn join_archives<'s>(
     paths: &[PathBuf],
+    check: FileCheck,
     observer: Option<ProgressObserver<'_>>,
 ) -> Result<Vec<Bundle<'s>>, BundleReadError> {
     let progress = StageProgress::new(observer, ReplayStage::Files, 2 * paths.len() as u64);
@@ -44,9 +47,11 @@ pub(crate) fn join_archives<'s>(
     // Copies of one bundle have the same place, and the signed one counts.
     let mut ordered = BTreeMap::new();
     for path in paths {
-        let (order, is_signed) = verify_archive(path).map_err(|fault| fault.into_archive_error(path))?;
-        if is_signed || !ordered.contains_key(&order) {
-            ordered.insert(order, path);
+        let (order, is_signed) = verify_archive(path, check)?;
+        let left_out =
+            if is_signed || !ordered.contains_key(&order) { ordered.insert(order, path) } else { Some(path) };
+        if let Some(copy) = left_out {
+            verify_archive(copy, FileCheck::First)?;
         }
         progress.advance(1);
     }
@@ -61,9 +66,10 @@ pub(crate) fn join_archives<'s>(
 }
 
 /// Verifies an archive against its manifest. Returns its place, and whether it has a signature.
-fn verify_archive(path: &Path) -> Result<(ArchiveOrder, bool), BundleReadError> {
-    let archive = TarBundle::open(path)?;
-    let bundle = Bundle::open(&archive)?;
+fn verify_archive(path: &Path, check: FileCheck) -> Result<(ArchiveOrder, bool), BundleReadError> {
+    let name_archive = |fault: BundleReadError| fault.into_archive_error(path);
+    let archive = TarBundle::open(path).map_err(|error| name_archive(error.into()))?;
+    let bundle = Bundle::open_with_progress(&archive, check, None).map_err(name_archive)?;
     let manifest = bundle.manifest();
     let own = manifest.logs.iter().find(|listed| listed.own);
 
@@ -85,17 +91,19 @@ struct JoinedFiles {
     created: UnixSeconds,
     parts: Vec<BundlePart>,
     totals: FileTotals,
+    /// Every file that a manifest lists, including those that the replay does not read.
+    all: Vec<StoredFile>,
     logs: BTreeMap<LogId, JoinedLog>,
     /// Rosters, policies and suspensions, each from the last archive that has it.
     common: BTreeMap<String, StoredFile>,
     /// The last archive with each file that no manifest lists.
-    unlisted: BTreeMap<String, Rc<Path>>,
+    unlisted: BTreeMap<String, Arc<Path>>,
     /// What [`JoinedSource::listed_paths`] returns.
     listed_paths: BTreeSet<String>,
 }
 
 impl JoinedFiles {
-    /// Adds the next archive, whose files have been verified.
+    /// Adds the next archive, which [`verify_archive`] has accepted.
     fn add_archive(&mut self, part: BundlePart) -> Result<(), BundleReadError> {
         part.reopen(|archive, bundle| {
             self.created = bundle.manifest().created;
@@ -119,14 +127,18 @@ impl JoinedFiles {
 
     fn add_listed_files(
         &mut self,
-        archive_path: &Rc<Path>,
+        archive_path: &Arc<Path>,
         archive: &TarBundle,
         bundle: &Bundle<'_>,
     ) -> Result<(), BundleReadError> {
-        let locate = |path: &str| -> Result<StoredFile, BundleReadError> {
+        let mut locate = |path: &str| -> Result<StoredFile, BundleReadError> {
             let file = bundle.manifest().file(path).ok_or(BundleReadError::Changed)?;
-            let offset = archive.find_offset(path).ok_or(BundleReadError::Changed)?;
-            Ok(StoredFile { archive: archive_path.clone(), offset, bytes: file.bytes, digest: file.digest })
+            let offset = archive.find_offset(path, file.bytes).ok_or(BundleReadError::Changed)?;
+            let archive = archive_path.clone();
+            let stored =
+                StoredFile { archive, offset, bytes: file.bytes, digest: file.digest, is_verified: Arc::default() };
+            self.all.push(stored.clone());
+            Ok(stored)
         };
 
         // The rosters of one version all come from one archive, because twins change their names when they are resolved.
@@ -209,6 +221,10 @@ impl JoinedSource for JoinedFiles {
             Some(log) => log.read(in_log),
             None => Ok(None),
         }
+    }
+
+    fn is_intact(&self) -> bool {
+        self.all.iter().all(|file| file.is_verified.load(Ordering::Relaxed) || file.read().is_ok())
     }
 
     fn unlisted_paths(&self) -> BTreeSet<String> {
@@ -426,20 +442,24 @@ impl JoinedLog {
     }
 }
 
-/// A file that has matched its manifest, and so is within the size limit of its kind.
+/// A file of an archive, within the size limit of its kind.
 #[derive(Clone)]
 struct StoredFile {
-    archive: Rc<Path>,
+    archive: Arc<Path>,
     offset: u64,
     bytes: u64,
     digest: [u8; 32],
+    is_verified: Arc<AtomicBool>,
 }
 
 impl StoredFile {
-    /// Reads the file and verifies its digest again, since it may have changed.
+    /// Reads the file and verifies its digest, each time, since it may have changed.
     fn read(&self) -> Result<Vec<u8>, BundleReadError> {
         let fault = match self.read_unverified() {
-            Ok(content) if file_digest(&content) == self.digest => return Ok(content),
+            Ok(content) if file_digest(&content) == self.digest => {
+                self.is_verified.store(true, Ordering::Relaxed);
+                return Ok(content);
+            }
             Ok(_) => BundleReadError::Changed,
             Err(error) => ArchiveError::Io(error.kind()).into(),
         };
@@ -447,11 +467,8 @@ impl StoredFile {
     }
 
     fn read_unverified(&self) -> io::Result<Vec<u8>> {
-        let mut archive = File::open(&*self.archive)?;
-        archive.seek(SeekFrom::Start(self.offset))?;
-
         let mut content = vec![0; usize::try_from(self.bytes).map_err(io::Error::other)?];
-        archive.read_exact(&mut content)?;
+        File::open(&*self.archive)?.read_exact_at(&mut content, self.offset)?;
         Ok(content)
     }
 }

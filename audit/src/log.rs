@@ -2,28 +2,35 @@
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
+use std::thread;
 
-use cresset_crypto::Verifier;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LogId, NodeHash, UnixSeconds};
 use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::bundle::{BundleError, BundledLog, LogPaths, Sidecar, decode_leaves, leaf_bundles};
-use cresset_protocol::log::checkpoint::{NoteError, SignedCheckpoint};
-use cresset_protocol::log::key_period::LogKeyPeriod;
+use cresset_protocol::log::checkpoint::SignedCheckpoint;
+use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::manifest::{LogManifest, PreviousGeneration, log_id_of};
+use cresset_protocol::log::merkle::leaf_hash;
 use cresset_protocol::log::public::GenesisShare;
-use cresset_protocol::log::tile::TILE_WIDTH;
+use cresset_protocol::log::tile::{TILE_WIDTH, TileId};
 use cresset_protocol::membership::roster::{HubEntry, HubStatus, LogEntry};
 use cresset_protocol::signing::LogKeys;
 use thiserror::Error;
 
 use crate::bundle::{Bundle, BundleReadError};
+use crate::checkpoints::{CheckpointError, CheckpointVerifier};
 use crate::context::{LogOwner, ReplayAccumulator, ReplayContext};
 use crate::formatting::format_error;
 use crate::membership::find_log_entry;
+use crate::parallel::map_in_order;
+use crate::records::inspect::{Inspection, LeafInspector};
 use crate::records::{RecordChecker, RecordsReplay};
 use crate::tiles::{TreeBuilder, TreeReplayError, split_encoded_leaves};
 use crate::verdict::Verdict;
+
+/// A file's leaves are inspected ahead until their audit parts have this size. The rest wait for their turn.
+const INSPECTED_BYTES_MAX: usize = 2 << 20;
 
 pub(crate) type ReplaysByLog = BTreeMap<LogId, LogReplay>;
 
@@ -52,9 +59,7 @@ pub(crate) fn replay_log<'a>(
     listed: &BundledLog,
     accumulator: &mut ReplayAccumulator,
 ) -> Option<LogReplay> {
-    match LogReplayer::from_verified_manifest(cx, bundle, listed, accumulator)
-        .and_then(|replay| replay.replay_all_leaves(accumulator))
-    {
+    match verify_log(cx, bundle, listed, accumulator) {
         Ok(replay) => Some(replay),
         Err(LogReplayError::Bundle(fault) | LogReplayError::Tree(TreeReplayError::Bundle(fault))) => {
             accumulator.findings.of_log(fault.verdict(), &listed.log, format_error(&fault));
@@ -68,14 +73,119 @@ pub(crate) fn replay_log<'a>(
     }
 }
 
-struct LogReplayer<'a, 'c> {
-    cx: &'c ReplayContext<'a>,
+/// Verifies one log of a hub's export. Its first entry is its manifest, which states the log's identity and keys, and
+/// must agree with the export's own description of the log (`listed`) and with the consortium's member list.
+fn verify_log<'a>(
+    cx: &ReplayContext<'a>,
     bundle: &'a Bundle<'a>,
-    listed: BundledLog,
-    paths: LogPaths,
-    manifest: LogManifest,
-    entry: Option<LogEntry>,
-    owner: Option<LogOwner>,
+    listed: &BundledLog,
+    accumulator: &mut ReplayAccumulator,
+) -> Result<LogReplay, LogReplayError> {
+    let manifest = read_log_manifest(bundle, listed)?;
+    if manifest.consortium != cx.consortium {
+        return Err(LogReplayError::Genesis("its manifest names another consortium"));
+    }
+    if manifest.origin != listed.origin || !manifest.is_coherent() {
+        return Err(LogReplayError::Genesis("its manifest is inconsistent or does not match its origin"));
+    }
+    let (owner, entry) = verify_roster_listing(cx, &manifest, &listed.log, accumulator)?.unzip();
+
+    let inspector = &LeafInspector {
+        consortium: cx.consortium,
+        chain: cx.chain.as_ref(),
+        policies: &cx.policies,
+        bundle,
+        listed,
+        owner: owner.as_ref().map(|owner| owner.hub),
+        has_audit: bundle.has_audit_parts(&listed.log),
+    };
+    let verifier =
+        &CheckpointVerifier { listed, entry: entry.as_ref(), first_keys: &manifest.keys, verified: &cx.verified_notes };
+    let tree = TreeBuilder::new(bundle, LogPaths(listed.log));
+    let mut replayer =
+        LogReplayer { inspector, verifier, tree, checkpoints: 0, newest: None, ignored_checkpoint: None };
+
+    let mut records = RecordChecker::new(cx, bundle, listed, owner.clone(), manifest.prologue.clone(), accumulator);
+    replayer.replay_all_leaves(cx, &mut records)?;
+    replayer.tree.verify_partial_tiles()?;
+    let checkpoint = replayer.take_and_check_final_checkpoint(records.accumulator)?;
+    let records = records.finish_checks_and_collect_results()?;
+
+    Ok(LogReplay {
+        listed: listed.clone(),
+        owner,
+        keys: verifier.keys_at(checkpoint.timestamp).unwrap_or(&manifest.keys).clone(),
+        root: replayer.tree.compute_root()?,
+        checkpoints: replayer.checkpoints,
+        newest: checkpoint.timestamp,
+        newest_anywhere: checkpoint.timestamp,
+        named_anywhere: records.reported_sizes.clone(),
+        prologue: manifest.prologue.clone(),
+        records,
+    })
+}
+
+/// A file of up to [`TILE_WIDTH`] leaves, with all that can be checked without earlier ones.
+struct LeafFile {
+    first_index: u64,
+    leaves: Vec<(Leaf, NodeHash)>,
+    sidecar: Sidecar,
+    /// Those of the first leaves, and usually of all.
+    inspections: Vec<Inspection>,
+}
+
+impl LeafFile {
+    fn read(inspector: &LeafInspector<'_>, number: u64) -> Result<Self, LogReplayError> {
+        let LeafInspector { bundle, listed, .. } = inspector;
+        let paths = LogPaths(listed.log);
+        let width = TileId { level: 0, index: number }.width_in(listed.size);
+
+        // The file must hold exactly as many leaves as its name says.
+        let bytes = bundle.require(&paths.leaves(number, width))?;
+        let leaves = decode_leaves(&bytes)?;
+        if leaves.len() as u64 != width {
+            return Err(LogReplayError::Layout(BundleError::Count(leaves.len())));
+        }
+
+        // A leaf only commits to its record. The records themselves are in a companion (sidecar) file, if any.
+        let sidecar = match bundle.read(&paths.sidecar(number, width))? {
+            Some(bytes) => Sidecar::decode(&bytes)?,
+            None => Sidecar { items: Vec::new() },
+        };
+        if sidecar.items.iter().any(|item| u64::from(item.position) >= width) {
+            return Err(LogReplayError::Layout(BundleError::Sidecar));
+        }
+
+        let first_index = number * TILE_WIDTH;
+        let mut inspections = Vec::with_capacity(leaves.len());
+        let mut inspected_bytes = 0;
+        for (position, leaf) in (0..=u8::MAX).zip(&leaves) {
+            let inspection = inspector.inspect(first_index + u64::from(position), leaf, sidecar.get(position));
+            inspected_bytes += inspection.audit_bytes();
+            inspections.push(inspection);
+            if inspected_bytes > INSPECTED_BYTES_MAX {
+                break;
+            }
+        }
+
+        let leaves = leaves.into_iter().zip(split_encoded_leaves(&bytes).map(leaf_hash)).collect();
+        Ok(Self { first_index, leaves, sidecar, inspections })
+    }
+}
+
+/// A hub's signed statement of its log's size and root hash.
+struct CheckpointFile {
+    bytes: Vec<u8>,
+    /// See [`CheckpointVerifier::verify`].
+    signed: Option<(SignedCheckpoint, UnixSeconds)>,
+}
+
+/// A checkpoint's path, and its file after the signatures were verified.
+type ListedCheckpoint<'p> = (&'p str, Result<CheckpointFile, LogReplayError>);
+
+struct LogReplayer<'a> {
+    inspector: &'a LeafInspector<'a>,
+    verifier: &'a CheckpointVerifier<'a>,
     tree: TreeBuilder<'a>,
     checkpoints: u64,
     newest: Option<(SignedCheckpoint, Vec<u8>)>,
@@ -83,116 +193,60 @@ struct LogReplayer<'a, 'c> {
     ignored_checkpoint: Option<Vec<u8>>,
 }
 
-impl<'a, 'c> LogReplayer<'a, 'c> {
-    /// Prepares to verify (replay) one log of a hub's export, entry by entry. A log's first entry is its manifest,
-    /// which states the log's identity and keys. Fails if that is unreadable, or contradicts the export's own
-    /// description of the log (`listed`) or the consortium's member list.
-    fn from_verified_manifest(
-        cx: &'c ReplayContext<'a>,
-        bundle: &'a Bundle<'a>,
-        listed: &BundledLog,
-        accumulator: &mut ReplayAccumulator,
-    ) -> Result<Self, LogReplayError> {
-        let paths = LogPaths(listed.log);
-        let manifest = read_log_manifest(bundle, listed)?;
-
-        if manifest.consortium != cx.consortium {
-            return Err(LogReplayError::Genesis("its manifest names another consortium"));
-        }
-        if manifest.origin != listed.origin || !manifest.is_coherent() {
-            return Err(LogReplayError::Genesis("its manifest is inconsistent or does not match its origin"));
-        }
-
-        let (owner, entry) = verify_roster_listing(cx, &manifest, &listed.log, accumulator)?.unzip();
-
-        // Begin with an empty Merkle tree and no verified signatures. Both grow as the entries are read.
-        let tree = TreeBuilder::new(bundle, paths);
-        let listed = listed.clone();
-        Ok(Self {
-            cx,
-            bundle,
-            listed,
-            paths,
-            manifest,
-            entry,
-            owner,
-            tree,
-            checkpoints: 0,
-            newest: None,
-            ignored_checkpoint: None,
-        })
-    }
-
-    /// Replays every leaf: rebuilds the Merkle tree, verifies each checkpoint against it, and checks the leaf's
-    /// record.
-    fn replay_all_leaves(mut self, accumulator: &mut ReplayAccumulator) -> Result<LogReplay, LogReplayError> {
-        let prefix = format!("logs/{}/checkpoints/", self.listed.log);
-        let mut checkpoints = self.bundle.below(&prefix).map(str::to_owned).peekable();
-        let prologue = self.manifest.prologue.clone();
-        let mut records =
-            RecordChecker::new(self.cx, self.bundle, &self.listed, self.owner.clone(), prologue, accumulator);
-
-        // Leaves are stored in files of up to `TILE_WIDTH`.
-        for (number, width) in leaf_bundles(self.listed.size) {
-            self.replay_leaf_file(number, width, &mut checkpoints, &mut records)?;
-            self.cx.progress.advance(width);
-        }
-
-        // Every checkpoint must have been used, and the last one must cover the whole log.
-        if let Some(path) = checkpoints.next() {
-            return Err(LogReplayError::StrayCheckpoint(path));
-        }
-        self.tree.verify_partial_tiles()?;
-        let checkpoint = self.take_and_check_final_checkpoint(records.accumulator)?;
-        let records = records.finish_checks_and_collect_results()?;
-
-        let keys = self.keys_at(checkpoint.timestamp).unwrap_or(&self.manifest.keys).clone();
-        Ok(LogReplay {
-            listed: self.listed,
-            owner: self.owner,
-            keys,
-            root: self.tree.compute_root()?,
-            checkpoints: self.checkpoints,
-            newest: checkpoint.timestamp,
-            newest_anywhere: checkpoint.timestamp,
-            named_anywhere: records.reported_sizes.clone(),
-            prologue: self.manifest.prologue,
-            records,
-        })
-    }
-
-    /// Verifies the next file of a log: file `number`, which holds `width` entries (at most 256). Each entry is
-    /// added to the Merkle tree that we rebuild, and its content is checked by `records`. `checkpoints` yields the
-    /// paths of the hub's signatures over the tree, smallest tree first; those that this file reaches are consumed
-    /// and verified.
-    fn replay_leaf_file(
+impl LogReplayer<'_> {
+    /// Replays every leaf: rebuilds the Merkle tree, verifies each checkpoint against it, and checks the leaf's record.
+    /// Other threads read and check ahead, but all state changes on this one, in the order of the log.
+    fn replay_all_leaves(
         &mut self,
-        number: u64,
-        width: u64,
-        checkpoints: &mut Peekable<impl Iterator<Item = String>>,
+        cx: &ReplayContext<'_>,
         records: &mut RecordChecker<'_, '_>,
     ) -> Result<(), LogReplayError> {
-        // The file must hold exactly as many log entries (leaves of the Merkle tree) as its name says.
-        let bytes = self.bundle.require(&self.paths.leaves(number, width))?;
-        let leaves = decode_leaves(&bytes)?;
-        if leaves.len() as u64 != width {
-            return Err(LogReplayError::Layout(BundleError::Count(leaves.len())));
-        }
+        let Self { inspector, verifier, .. } = *self;
+        let LeafInspector { bundle, listed, .. } = *inspector;
+        let prefix = format!("logs/{}/checkpoints/", listed.log);
+        let paths = Vec::from_iter(bundle.below(&prefix));
+        let read_checkpoint = |path| {
+            let bytes = bundle.require(path)?;
+            Ok(CheckpointFile { signed: verifier.verify(path, &bytes)?, bytes })
+        };
 
-        // An entry only commits to its record. The records themselves are in a companion (sidecar) file, if any.
-        let sidecar = self.read_sidecar(number, width)?;
+        thread::scope(|scope| {
+            let checkpoints = map_in_order(scope, cx.threads, paths.iter(), |&path| (path, read_checkpoint(path)));
+            let mut checkpoints = checkpoints.peekable();
+            let numbers = 0..listed.size.0.div_ceil(TILE_WIDTH);
+            for file in map_in_order(scope, cx.threads, numbers, |number| LeafFile::read(inspector, number)) {
+                let file = file?;
+                cx.progress.advance(file.leaves.len() as u64);
+                self.replay_leaf_file(file, &mut checkpoints, records)?;
+            }
 
-        // Take each entry both decoded, for checking, and as raw bytes, for hashing.
-        for (position, (leaf, raw)) in (0u8..=u8::MAX).zip(leaves.iter().zip(split_encoded_leaves(&bytes))) {
-            self.tree.append_leaf_and_verify_tiles(raw)?;
-            while let Some(path) = checkpoints.next_if(|path| parse_checkpoint_size(path) == Some(self.tree.size())) {
-                self.verify_and_record_checkpoint(&path)?;
+            // Every checkpoint must have been used.
+            checkpoints.next().map_or(Ok(()), |(path, _)| Err(LogReplayError::StrayCheckpoint(path.to_owned())))
+        })
+    }
+
+    /// Adds a file's leaves to the Merkle tree, and has `records` check their content. `checkpoints` ascend by size;
+    /// those that this file reaches are consumed.
+    fn replay_leaf_file<'p>(
+        &mut self,
+        file: LeafFile,
+        checkpoints: &mut Peekable<impl Iterator<Item = ListedCheckpoint<'p>>>,
+        records: &mut RecordChecker<'_, '_>,
+    ) -> Result<(), LogReplayError> {
+        let mut inspections = file.inspections.into_iter();
+        for (position, (leaf, hash)) in (0..=u8::MAX).zip(&file.leaves) {
+            self.tree.append_leaf_and_verify_tiles(*hash)?;
+            while let Some((path, checkpoint)) =
+                checkpoints.next_if(|(path, _)| parse_checkpoint_size(path) == Some(self.tree.size()))
+            {
+                self.record_checkpoint(path, checkpoint?)?;
             }
 
             // `position` counts within this file, and `index` within the whole log.
-            let index = number * TILE_WIDTH + u64::from(position);
-            let item = sidecar.as_ref().and_then(|sidecar| sidecar.get(position));
-            records.check_leaf(index, leaf, item, &self.tree)?;
+            let index = file.first_index + u64::from(position);
+            let item = file.sidecar.get(position);
+            let inspection = inspections.next().unwrap_or_else(|| self.inspector.inspect(index, leaf, item));
+            records.check_leaf(index, leaf, item, inspection, &self.tree)?;
 
             // A valid signature that ends at this entry vouches for everything so far.
             if self.newest.as_ref().is_some_and(|(signed, _)| signed.checkpoint.size.0 == index + 1) {
@@ -202,43 +256,12 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         Ok(())
     }
 
-    /// Reads the sidecar of a bundle of `width` leaves, if there is one.
-    fn read_sidecar(&self, number: u64, width: u64) -> Result<Option<Sidecar>, LogReplayError> {
-        let Some(bytes) = self.bundle.read(&self.paths.sidecar(number, width))? else { return Ok(None) };
-        let sidecar = Sidecar::decode(&bytes)?;
-        if sidecar.items.iter().any(|item| u64::from(item.position) >= width) {
-            return Err(LogReplayError::Layout(BundleError::Sidecar));
-        }
-        Ok(Some(sidecar))
-    }
-
-    /// Returns the newest verified checkpoint. It must be the log's `checkpoint` file and cover all leaves, unless that
-    /// file was signed with superseded keys: then the log is reported as incomplete.
-    fn take_and_check_final_checkpoint(
-        &mut self,
-        accumulator: &mut ReplayAccumulator,
-    ) -> Result<SignedCheckpoint, LogReplayError> {
-        let final_note = self.bundle.require(&self.paths.checkpoint())?;
-        let (checkpoint, note) = self.newest.take().ok_or(LogReplayError::NoCheckpoint)?;
-
-        let covered = checkpoint.checkpoint.size;
-        if self.ignored_checkpoint.as_ref() == Some(&final_note) {
-            let message =
-                format!("leaves from {covered} on are covered only by checkpoints signed with superseded keys");
-            accumulator.findings.of_log(Verdict::Incomplete, &self.listed.log, message);
-        } else if note != final_note || covered != self.listed.size {
-            return Err(LogReplayError::NoCheckpoint);
-        }
-        Ok(checkpoint)
-    }
-
-    /// Verifies the checkpoint at `path`: a hub's signed statement of its log's size and root hash. It must be
-    /// signed with both of the hub's keys that were valid at its time, and cover exactly the entries read so far.
-    /// If so, it becomes the newest verified checkpoint. One made with replaced keys is set aside without an error.
-    fn verify_and_record_checkpoint(&mut self, path: &str) -> Result<(), LogReplayError> {
-        let bytes = self.bundle.require(path)?;
-        let Some(signed) = self.verify_checkpoint_signatures(path, &bytes)? else {
-            self.ignored_checkpoint = Some(bytes);
+    /// Makes a checkpoint the newest, if it covers exactly the leaves read so far. One that was made with superseded keys
+    /// is set aside without an error.
+    fn record_checkpoint(&mut self, path: &str, file: CheckpointFile) -> Result<(), LogReplayError> {
+        let may_extend = |time| self.newest.as_ref().is_none_or(|(newest, _)| self.verifier.may_extend(newest, time));
+        let Some((signed, _)) = file.signed.filter(|(_, time)| may_extend(*time)) else {
+            self.ignored_checkpoint = Some(file.bytes);
             return Ok(());
         };
 
@@ -248,51 +271,29 @@ impl<'a, 'c> LogReplayer<'a, 'c> {
         }
 
         self.checkpoints += 1;
-        self.newest = Some((signed, bytes));
+        self.newest = Some((signed, file.bytes));
         Ok(())
     }
 
-    /// Verifies a checkpoint's signatures. `None` if its keys are superseded: it then proves nothing, but is not a forgery.
-    fn verify_checkpoint_signatures(
-        &self,
-        path: &str,
-        bytes: &[u8],
-    ) -> Result<Option<SignedCheckpoint>, LogReplayError> {
-        let note_error = |source| LogReplayError::Checkpoint { path: path.to_owned(), source };
-        let note = std::str::from_utf8(bytes).map_err(|_| note_error(NoteError::Checkpoint))?;
+    /// Returns the newest verified checkpoint. It must be the log's `checkpoint` file and cover all leaves, unless that
+    /// file was signed with superseded keys: then the log is reported as incomplete.
+    fn take_and_check_final_checkpoint(
+        &mut self,
+        accumulator: &mut ReplayAccumulator,
+    ) -> Result<SignedCheckpoint, LogReplayError> {
+        let LeafInspector { bundle, listed, .. } = self.inspector;
+        let final_note = bundle.require(&LogPaths(listed.log).checkpoint())?;
+        let (checkpoint, note) = self.newest.take().ok_or(LogReplayError::NoCheckpoint)?;
 
-        // The time is not verified yet. It only selects the keys, whose signatures then cover it.
-        let (_, time) = SignedCheckpoint::claims(note).map_err(note_error)?;
-        let keys = self.keys_at(time).ok_or_else(|| LogReplayError::NoKeys { path: path.to_owned(), time })?;
-
-        match SignedCheckpoint::open(note, &self.listed.origin, keys, &Verifier) {
-            Ok(_) if self.extends_with_superseded_keys(time) => Ok(None),
-            Ok(signed) => Ok(Some(signed)),
-            Err(_) if self.is_signed_with_expired_keys(note, time) => Ok(None),
-            Err(error) => Err(note_error(error)),
+        let covered = checkpoint.checkpoint.size;
+        if self.ignored_checkpoint.as_ref() == Some(&final_note) {
+            let message =
+                format!("leaves from {covered} on are covered only by checkpoints signed with superseded keys");
+            accumulator.findings.of_log(Verdict::Incomplete, &listed.log, message);
+        } else if note != final_note || covered != listed.size {
+            return Err(LogReplayError::NoCheckpoint);
         }
-    }
-
-    /// Whether a checkpoint extends the log with superseded keys. Someone who stole the old keys could backdate checkpoints.
-    fn extends_with_superseded_keys(&self, time: UnixSeconds) -> bool {
-        let Some((newest, _)) = &self.newest else { return false };
-        let Some(entry) = &self.entry else { return false };
-        !LogKeyPeriod::may_extend(&entry.keys, newest.timestamp, time)
-    }
-
-    /// Whether a checkpoint was signed with expired keys, as by a hub that missed a key change. Such a checkpoint is ignored.
-    fn is_signed_with_expired_keys(&self, note: &str, time: UnixSeconds) -> bool {
-        let periods = self.entry.iter().flat_map(|entry| &entry.keys);
-        let mut ended = periods.filter(|period| period.until.is_some_and(|until| until <= time));
-        ended.any(|period| SignedCheckpoint::open(note, &self.listed.origin, &period.keys, &Verifier).is_ok())
-    }
-
-    fn keys_at(&self, time: UnixSeconds) -> Option<&LogKeys> {
-        match &self.entry {
-            Some(entry) => entry.keys_at(time),
-            // No roster lists the log, so only the keys in its own manifest are available.
-            None => Some(&self.manifest.keys),
-        }
+        Ok(checkpoint)
     }
 }
 
@@ -358,10 +359,8 @@ enum LogReplayError {
     Tree(#[from] TreeReplayError),
     #[error("invalid start of the log: {0}")]
     Genesis(&'static str),
-    #[error("checkpoint `{path}`")]
-    Checkpoint { path: String, source: NoteError },
-    #[error("checkpoint `{path}` is dated {time}, when no key of the log was valid")]
-    NoKeys { path: String, time: UnixSeconds },
+    #[error(transparent)]
+    Checkpoint(#[from] CheckpointError),
     #[error("checkpoint `{0}` does not match the root of the leaves")]
     Root(String),
     #[error("checkpoint `{0}` does not match any size of the log")]

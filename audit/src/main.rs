@@ -11,6 +11,10 @@ use clap::CommandFactory;
 /// The exit code that all Cresset programs use for a general failure.
 const FAILURE: u8 = 1;
 
+/// A replay's threads free what others have allocated, which the C library's allocator does slowly.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let program = cli::HELP.add_help_and_completions(workdir::with_defaults(cli::Cli::command()));
     let cli: cli::Cli = cresset_cli::convert_matches_or_exit(&cresset_cli::parse_matches_or_exit(program));

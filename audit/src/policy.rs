@@ -191,11 +191,12 @@ pub(crate) fn evaluate_release(
         }
     };
 
-    let description = describe_decision_table(&table, bytes, decisions);
     let left_out = (list_excluded_hubs(&table, &share, chain), table.situation.now);
 
     // The release stays open until the entries that carry it out have been compared with it.
     let open = OpenRelease::new(index, share, Some(&table));
+    let hubs = open.recipients.as_ref().map_or(0, |hubs| hubs.len());
+    let description = describe_decision_table(&table, bytes, hubs, decisions);
     ReleaseEvaluation { open, table: Some(table), decisions, faults, description, left_out }
 }
 
@@ -249,9 +250,8 @@ fn replay_decisions(table: &ReleaseAudit, policies: &BundleSet) -> Result<u64, (
     }
 }
 
-/// Summarises a decision table in one sentence. `decisions` is `None` if the replay did not confirm it.
-fn describe_decision_table(table: &ReleaseAudit, bytes: &[u8], decisions: Option<u64>) -> String {
-    let hubs = (0..table.recipients.len()).filter(|at| !table.released_classes(*at).is_empty()).count();
+/// Summarises in one sentence a table that gives something to `hubs` hubs. `decisions` is `None` if the replay did not confirm it.
+fn describe_decision_table(table: &ReleaseAudit, bytes: &[u8], hubs: usize, decisions: Option<u64>) -> String {
     let replayed = if decisions.is_some() { "every decision was reproduced" } else { "NOT confirmed" };
     let kind = if table.is_history() { "history release" } else { "release" };
     format!(

@@ -1,6 +1,6 @@
 //! The whole replay: bundles, rosters, logs, confirmations, verdict.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use cresset_protocol::ids::ConsortiumId;
 use cresset_protocol::log::bundle_signature::Period;
@@ -9,7 +9,8 @@ use thiserror::Error;
 
 use crate::alerts::AlertReport;
 use crate::anchor::{Replicas, find_confirmed_time, tally_log_confirmations};
-use crate::bundle::{Bundle, BundleReadError};
+use crate::bundle::{Bundle, BundleReadError, FileCheck};
+use crate::checkpoints::VerifiedNotes;
 use crate::context::{
     AuditScope, ReplayAccumulator, ReplayContext, determine_consortium, load_policies, resolve_concerned_hubs,
     verify_and_select_longest_chain, verify_bundle_signatures,
@@ -25,7 +26,7 @@ use crate::suspensions::Suspensions;
 use crate::titles::ObjectTitles;
 use crate::transfers::PartnerAgreements;
 use crate::verdict::{Findings, Verdict};
-use crate::{coverage, directory, operations, receipts, transfer_checks};
+use crate::{coverage, directory, operations, parallel, receipts, transfer_checks};
 
 pub use crate::events::STALE_SECONDS;
 pub use crate::facts::RetainedData;
@@ -68,31 +69,64 @@ pub fn replay(request: &ReplayRequest<'_>) -> Report {
 /// Returns [`UnreadableBundle`] for an I/O error, a link in place of a file, or the bundle layout of a newer version. In its
 /// position, the partners' bundles are numbered after the request's.
 pub fn examine(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>) -> Result<ReplayOutput, UnreadableBundle> {
-    let partners = &options.partners;
-    let mut accumulator = ReplayAccumulator::default();
-    if request.sources.is_empty() {
-        accumulator.findings.of_bundle(Verdict::Incomplete, "no bundle was provided");
+    // Bundles are nearly always intact, so a replay verifies each file when it needs it, and the rest afterwards.
+    if let Ok(opened) = OpenedBundles::open(request, options, FileCheck::WhenRead)
+        && opened.consortium.is_some()
+    {
+        let output = opened.replay(request, options);
+        if opened.own.iter().chain(&opened.partners).all(Bundle::is_intact) {
+            return Ok(output);
+        }
     }
 
-    // Verify every file's hash. The second argument is the number that errors give to the first bundle.
-    let bundles = open_bundles(&request.sources, 0, options, &mut accumulator.findings)?;
-    let partner_bundles = open_bundles(&partners.sources, request.sources.len(), options, &mut accumulator.findings)?;
-    let consortium = determine_consortium(request, &bundles, &mut accumulator.findings);
+    // Nothing counts from a damaged bundle, and its fault must not depend on how far a replay came.
+    Ok(OpenedBundles::open(request, options, FileCheck::First)?.replay(request, options))
+}
 
-    // Stop if any bundle is altered or belongs to another consortium.
-    let has_faults = accumulator.findings.worst_of_bundles().is_some();
-    let (Some(consortium), false) = (consortium, has_faults) else {
-        return Ok(ReplayOutput { report: Report::default().conclude(request, options, accumulator), history: None });
-    };
+struct OpenedBundles<'s> {
+    own: Vec<Bundle<'s>>,
+    /// Sorted by consortium.
+    partners: Vec<Bundle<'s>>,
+    /// `None` if any bundle is altered or belongs to another consortium, as `findings` say.
+    consortium: Option<ConsortiumId>,
+    findings: Findings,
+}
 
-    // Sort the bundles by consortium. Each side needs the other's member lists to verify what it imported.
-    let mut home = ConsortiumBundles::load_and_verify_rosters(consortium, bundles, accumulator);
-    let mut partner_sides = home.group_partner_bundles(partner_bundles, &partners.consortia);
-    home.distribute_roster_chains(&mut partner_sides, &partners.rosters);
+impl<'s> OpenedBundles<'s> {
+    fn open(
+        request: &ReplayRequest<'s>,
+        options: &ReplayOptions<'s>,
+        check: FileCheck,
+    ) -> Result<Self, UnreadableBundle> {
+        let mut findings = Findings::default();
+        if request.sources.is_empty() {
+            findings.of_bundle(Verdict::Incomplete, "no bundle was provided");
+        }
 
-    // Replay the partners first, because our transfers are checked against their records.
-    let (histories, results) = home.replay_partners(partner_sides, request, options);
-    Ok(replay_consortium(request, options, home, histories, &results))
+        let own = open_bundles(&request.sources, 0, check, options, &mut findings)?;
+        let mut partners =
+            open_bundles(&options.partners.sources, request.sources.len(), check, options, &mut findings)?;
+        partners.sort_by_key(|bundle| bundle.manifest().consortium);
+
+        let consortium = determine_consortium(request, &own, &mut findings);
+        Ok(Self { own, partners, consortium: consortium.filter(|_| findings.worst_of_bundles().is_none()), findings })
+    }
+
+    fn replay(&self, request: &ReplayRequest<'_>, options: &ReplayOptions<'_>) -> ReplayOutput {
+        let accumulator = ReplayAccumulator { findings: self.findings.clone(), ..ReplayAccumulator::default() };
+        let Some(consortium) = self.consortium else {
+            return ReplayOutput { report: Report::default().conclude(request, options, accumulator), history: None };
+        };
+
+        // Each side needs the other's member lists to verify what it imported.
+        let mut home = ConsortiumBundles::load_and_verify_rosters(consortium, &self.own, accumulator);
+        let mut partner_sides = home.group_partner_bundles(&self.partners, &options.partners.consortia);
+        home.distribute_roster_chains(&mut partner_sides, &options.partners.rosters);
+
+        // Replay the partners first, because our transfers are checked against their records.
+        let (histories, results) = home.replay_partners(partner_sides, request, options);
+        replay_consortium(request, options, home, histories, &results)
+    }
 }
 
 /// Describes the first finding that led to a report's verdict, or else the verdict itself.
@@ -106,7 +140,7 @@ fn describe_verdict_cause(report: &Report) -> String {
 /// The opened bundles of one consortium, with their rosters.
 struct ConsortiumBundles<'s> {
     consortium: ConsortiumId,
-    bundles: Vec<Bundle<'s>>,
+    bundles: &'s [Bundle<'s>],
     chain: Option<RosterChain>,
     agreements: PartnerAgreements,
     accumulator: ReplayAccumulator,
@@ -115,24 +149,21 @@ struct ConsortiumBundles<'s> {
 impl<'s> ConsortiumBundles<'s> {
     fn load_and_verify_rosters(
         consortium: ConsortiumId,
-        bundles: Vec<Bundle<'s>>,
+        bundles: &'s [Bundle<'s>],
         mut accumulator: ReplayAccumulator,
     ) -> Self {
-        let chain = verify_and_select_longest_chain(&bundles, &consortium, &mut accumulator.findings);
+        let chain = verify_and_select_longest_chain(bundles, &consortium, &mut accumulator.findings);
         let mut agreements = PartnerAgreements::from_chain(chain.as_ref());
-        agreements.load_partner_roster_chains(&bundles, &mut accumulator.findings);
+        agreements.load_partner_roster_chains(bundles, &mut accumulator.findings);
         Self { consortium, bundles, chain, agreements, accumulator }
     }
 
     /// Groups the partners' bundles by consortium. Each consortium must be listed in our rosters or in `named`.
-    fn group_partner_bundles(&mut self, bundles: Vec<Bundle<'s>>, named: &[ConsortiumId]) -> Vec<Self> {
-        let mut by_consortium: BTreeMap<ConsortiumId, Vec<Bundle<'s>>> = BTreeMap::new();
-        for bundle in bundles {
-            by_consortium.entry(bundle.manifest().consortium).or_default().push(bundle);
-        }
-
+    fn group_partner_bundles(&mut self, bundles: &'s [Bundle<'s>], named: &[ConsortiumId]) -> Vec<Self> {
+        let id_of = |bundle: &Bundle<'_>| bundle.manifest().consortium;
         let mut sides = Vec::new();
-        for (id, bundles) in by_consortium {
+        for bundles in bundles.chunk_by(|one, next| id_of(one) == id_of(next)) {
+            let Some(id) = bundles.first().map(id_of) else { continue };
             let is_known = named.contains(&id) || self.agreements.entries().any(|partner| partner.consortium == id);
             if is_known && id != self.consortium {
                 sides.push(Self::load_and_verify_rosters(id, bundles, ReplayAccumulator::default()));
@@ -164,8 +195,8 @@ impl<'s> ConsortiumBundles<'s> {
         let request = ReplayRequest { sources: Vec::new(), consortium, demand, public_only, until, hubs: Vec::new() };
         // Only the `journey` query needs a partner's releases. Transfers are always retained.
         let keep = if matches!(options.keep, RetainedData::Object(_)) { options.keep } else { RetainedData::Rosters };
-        let options =
-            ReplayOptions { since: options.since, keep, observer: options.observer, ..ReplayOptions::default() };
+        let ReplayOptions { since, observer, threads, .. } = *options;
+        let options = ReplayOptions { since, keep, observer, threads, ..ReplayOptions::default() };
         replay_consortium(&request, &options, self, Vec::new(), &PartnerResults::new())
     }
 
@@ -218,15 +249,15 @@ fn replay_consortium(
     let ConsortiumBundles { consortium, bundles, chain, agreements, mut accumulator } = side;
 
     // Hubs mirror each other's logs, so the bundles may hold several copies (replicas) of each.
-    let replicas = Replicas::from_bundles(&bundles);
+    let replicas = Replicas::from_bundles(bundles);
 
     // Load what the checks of all logs share: policies, scope and signatures.
     let cx = ReplayContext {
         consortium,
-        policies: load_policies(&bundles, &mut accumulator.findings),
-        suspensions: Suspensions::read_and_verify(&bundles, chain.as_ref(), &mut accumulator.findings),
-        scope: AuditScope::select_logs(request, &bundles, chain.as_ref(), &mut accumulator.findings),
-        signatures: verify_bundle_signatures(&bundles, chain.as_ref(), &mut accumulator.findings),
+        policies: load_policies(bundles, &mut accumulator.findings),
+        suspensions: Suspensions::read_and_verify(bundles, chain.as_ref(), &mut accumulator.findings),
+        scope: AuditScope::select_logs(request, bundles, chain.as_ref(), &mut accumulator.findings),
+        signatures: verify_bundle_signatures(bundles, chain.as_ref(), &mut accumulator.findings),
         concerning: resolve_concerned_hubs(options, chain.as_ref(), &mut accumulator.findings),
         chain,
         agreements,
@@ -237,7 +268,9 @@ fn replay_consortium(
         public_only: request.public_only,
         period: Period { since: options.since, until: request.until },
         keep: options.keep,
-        progress: StageProgress::new(options.observer, ReplayStage::Leaves, count_leaves(&bundles)),
+        progress: StageProgress::new(options.observer, ReplayStage::Leaves, count_leaves(bundles)),
+        threads: parallel::count_threads(options.threads),
+        verified_notes: VerifiedNotes::default(),
     };
 
     // Verify each log's Merkle tree, signatures and records.
@@ -271,7 +304,7 @@ fn replay_consortium(
         transfers: PartnerReport::from_ledger(&transfers, &cx.period, partner_results),
         operations: operations::collect_operations(&cx, &replays),
         notices: operations::collect_notices(&cx, &replays),
-        titles: ObjectTitles::from_bundles(&bundles),
+        titles: ObjectTitles::from_bundles(bundles),
         ..Report::default()
     };
 
@@ -322,12 +355,13 @@ fn build_alert_report(cx: &ReplayContext<'_>, replays: &ReplaysByLog) -> AlertRe
     AlertReport::from_logs(records, chain)
 }
 
-/// Opens the hubs' exports (bundles), verifies their files, and returns the intact ones without duplicates. A
+/// Opens the hubs' exports (bundles), and returns those without duplicates in which `check` finds no fault. A
 /// damaged bundle is a result of the audit, and is reported in `findings`. One that cannot be read at all is an
 /// error, which identifies it by its position in `sources`, counted from `first`.
 pub(crate) fn open_bundles<'s>(
     sources: &[&'s dyn BundleSource],
     first: usize,
+    check: FileCheck,
     options: &ReplayOptions<'_>,
     findings: &mut Findings,
 ) -> Result<Vec<Bundle<'s>>, UnreadableBundle> {
@@ -335,8 +369,8 @@ pub(crate) fn open_bundles<'s>(
     let mut faults = BTreeSet::new();
     for (position, source) in (first..).zip(sources) {
         let opened = match source.archives() {
-            [] => Bundle::open_with_progress(*source, options.observer).map(|bundle| vec![bundle]),
-            archives => directory::join_archives(archives, options.observer),
+            [] => Bundle::open_with_progress(*source, check, options.observer).map(|bundle| vec![bundle]),
+            archives => directory::join_archives(archives, check, options.observer),
         };
         match opened {
             Ok(opened) => bundles.extend(opened),
@@ -352,9 +386,9 @@ pub(crate) fn open_bundles<'s>(
         findings.of_bundle(verdict, format!("{message}; nothing was replayed: {remedy}"));
     }
 
-    // Keep one copy of each bundle: the signed one, which sorts first.
+    // Keep one copy of each bundle: the signed one, which sorts first. A damaged copy stays, so that it is noticed.
     bundles.sort_by(|a, b| a.digest().cmp(&b.digest()).then_with(|| b.signature().cmp(&a.signature())));
-    bundles.dedup_by_key(|bundle| bundle.digest());
+    bundles.dedup_by(|copy, first| copy.digest() == first.digest() && copy.is_intact());
 
     Ok(bundles)
 }

@@ -1,6 +1,7 @@
 //! The inputs and options of a replay, and the observer of its progress.
 
 use std::cell::Cell;
+use std::num::NonZeroUsize;
 
 use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
 use cresset_protocol::membership::chain::RosterChain;
@@ -38,6 +39,8 @@ pub struct ReplayOptions<'o> {
     pub observer: Option<ProgressObserver<'o>>,
     /// Lets the replay check transfers at both ends.
     pub partners: PartnerEvidence<'o>,
+    /// How many threads check leaves, if not one for each core. It does not change the result.
+    pub threads: Option<NonZeroUsize>,
 }
 
 /// Rosters and bundles of partner consortia.

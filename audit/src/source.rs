@@ -6,6 +6,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use cresset_protocol::limits::BUNDLE_FILES_MAX;
@@ -21,7 +22,7 @@ pub(crate) const TITLES_PATH: &str = "titles.jsonl";
 pub(crate) const PARTNERS_DIRECTORY: &str = "partners";
 
 /// Provides a bundle's files by `/`-separated path. The caller sets a limit for every read.
-pub trait BundleSource {
+pub trait BundleSource: Sync {
     /// All paths that could be part of a bundle, at most `max`.
     ///
     /// # Errors
@@ -251,9 +252,9 @@ impl TarBundle {
         Ok(Self { file, members })
     }
 
-    /// Where the content of a file begins in the archive.
-    pub(crate) fn find_offset(&self, path: &str) -> Option<u64> {
-        self.find_member(path).map(|member| member.offset)
+    /// Where the content of a file begins in the archive, if it has this size.
+    pub(crate) fn find_offset(&self, path: &str, bytes: u64) -> Option<u64> {
+        self.find_member(path).filter(|member| member.bytes == bytes).map(|member| member.offset)
     }
 
     fn find_member(&self, path: &str) -> Option<&BundleArchiveEntry> {
@@ -338,9 +339,8 @@ impl BundleSource for TarBundle {
         let bytes = usize::try_from(member.bytes).ok().filter(|bytes| *bytes <= max);
         let mut content = vec![0; bytes.ok_or_else(|| SourceError::TooLarge { path: path.to_owned(), max })?];
 
-        let mut file = &self.file;
-        let read = file.seek(SeekFrom::Start(member.offset)).and_then(|_| file.read_exact(&mut content));
-        read.map(|()| content).map_err(|error| io_error(error.kind()))
+        self.file.read_exact_at(&mut content, member.offset).map_err(|error| io_error(error.kind()))?;
+        Ok(content)
     }
 }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use cresset_protocol::ids::{LeafIndex, LogId, NodeHash, TreeSize};
 use cresset_protocol::log::bundle::LogPaths;
 use cresset_protocol::log::leaf::LEAF_BYTES;
-use cresset_protocol::log::merkle::{Frontier, MerkleError, NodeSource, leaf_hash, node_hash, root_of, root_over};
+use cresset_protocol::log::merkle::{Frontier, MerkleError, NodeSource, node_hash, root_of, root_over};
 use cresset_protocol::log::tile::{TILE_HEIGHT, TILE_LEVEL_MAX, TILE_WIDTH, TileId};
 use thiserror::Error;
 
@@ -40,9 +40,8 @@ impl<'a> TreeBuilder<'a> {
         self.complete.size().0 * TILE_WIDTH + self.open.size().0
     }
 
-    /// Appends a leaf and returns its hash. If that completes a tile, compares it with the stored tile.
-    pub(crate) fn append_leaf_and_verify_tiles(&mut self, leaf: &[u8]) -> Result<NodeHash, TreeReplayError> {
-        let hash = leaf_hash(leaf);
+    /// Appends the hash of a leaf. If that completes a tile, compares it with the stored tile.
+    pub(crate) fn append_leaf_and_verify_tiles(&mut self, hash: NodeHash) -> Result<(), TreeReplayError> {
         self.open.append(hash);
         if let Some(row) = self.rows.first_mut() {
             row.hashes.push(hash);
@@ -54,7 +53,7 @@ impl<'a> TreeBuilder<'a> {
             self.complete.append(root);
             self.verify_tile_and_propagate_root(0, root)?;
         }
-        Ok(hash)
+        Ok(())
     }
 
     pub(crate) fn compute_root(&self) -> Result<NodeHash, TreeReplayError> {
@@ -120,14 +119,17 @@ pub(crate) struct ReplayedTree<'a> {
     size: TreeSize,
     /// An LRU cache, with the most recently used tile last.
     cache: RefCell<Vec<Rc<Tile>>>,
+    /// All other hubs confirm the same few sizes.
+    roots: RefCell<BTreeMap<TreeSize, NodeHash>>,
 }
 
 /// Cache capacity: one tile for every level, plus a few more.
 const TILES_CACHED_MAX: usize = 16;
+const ROOTS_CACHED_MAX: usize = 1 << 15;
 
 impl<'a> ReplayedTree<'a> {
     pub(crate) fn new(bundle: &'a Bundle<'a>, log: LogId, size: TreeSize) -> Self {
-        Self { bundle, paths: LogPaths(log), size, cache: RefCell::default() }
+        Self { bundle, paths: LogPaths(log), size, cache: RefCell::default(), roots: RefCell::default() }
     }
 
     /// Returns the root over the first `size` leaves, or `None` if the log is shorter.
@@ -135,7 +137,13 @@ impl<'a> ReplayedTree<'a> {
         if size > self.size {
             return None;
         }
-        root_of(self, size).ok()
+
+        let mut roots = self.roots.borrow_mut();
+        let root = roots.get(&size).copied().or_else(|| root_of(self, size).ok())?;
+        if roots.len() < ROOTS_CACHED_MAX {
+            roots.insert(size, root);
+        }
+        Some(root)
     }
 
     /// Returns the hash of a leaf, or `None` if the index is out of range.

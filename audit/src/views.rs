@@ -1,9 +1,11 @@
 //! Checks that the views of a RELEASE (the object as filtered for some recipients) were published as policy permitted,
 //! and that the key of each went to exactly the permitted hubs.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use cresset_policy::ReleaseAudit;
 use cresset_protocol::envelope::{Addressing, EnvelopeHeader, KeyGrantShare, RelayScope};
@@ -23,7 +25,7 @@ pub(crate) struct PermittedView {
     pap: Pap,
     /// The widest set of hubs that may relay the encrypted view.
     relay: RelayScope,
-    pub(crate) hubs: BTreeSet<HubId>,
+    hubs: Arc<BTreeSet<HubId>>,
 }
 
 impl PermittedView {
@@ -33,7 +35,7 @@ impl PermittedView {
             let (tlp, pap) =
                 markings.map(|class| (class.tlp, class.pap)).reduce(|a, b| (a.0.max(b.0), a.1.max(b.1)))?;
             let relay = classes.iter().filter_map(|class| table.relay.get(*class as usize)).min()?;
-            Some(Self { tlp, pap, relay: (*relay).into(), hubs: hubs.into_iter().collect() })
+            Some(Self { tlp, pap, relay: (*relay).into(), hubs: Arc::new(hubs.into_iter().collect()) })
         };
         let groups = table.groups_of_recipients().into_iter();
         groups.filter_map(|(classes, hubs)| view(classes.into_keys().collect(), hubs)).collect()
@@ -45,12 +47,21 @@ impl PermittedView {
     }
 }
 
+fn collect_hubs(views: &[PermittedView]) -> Cow<'_, BTreeSet<HubId>> {
+    match views {
+        [only] => Cow::Borrowed(&only.hubs),
+        _ => Cow::Owned(views.iter().flat_map(|view| view.hubs.iter().copied()).collect()),
+    }
+}
+
 /// A RELEASE whose PUBLISH leaves are still to come.
 pub(crate) struct OpenRelease {
     pub(crate) index: LeafIndex,
     pub(crate) share: ReleaseShare,
     /// `None` if the bundle lacks the decision table.
     views: Option<Vec<PermittedView>>,
+    /// The hubs that receive any of them.
+    pub(crate) recipients: Option<BTreeSet<HubId>>,
     /// The number of views seen so far.
     published: u32,
     /// How many of those views were logged as PRIVATE leaves.
@@ -59,7 +70,9 @@ pub(crate) struct OpenRelease {
 
 impl OpenRelease {
     pub(crate) fn new(index: LeafIndex, share: ReleaseShare, table: Option<&ReleaseAudit>) -> Self {
-        Self { index, share, views: table.map(PermittedView::list_from_decision_table), published: 0, direct: 0 }
+        let views = table.map(PermittedView::list_from_decision_table);
+        let recipients = views.as_deref().map(|views| collect_hubs(views).into_owned());
+        Self { index, share, views, recipients, published: 0, direct: 0 }
     }
 
     /// Counts one PUBLISH and returns the permitted views that it matches. Empty if the decision table is missing.
@@ -110,11 +123,6 @@ impl OpenRelease {
 
         self.increment_published_view_counts(kind);
         Some(permitted)
-    }
-
-    /// The hubs that receive any view; `None` if the decision table is missing.
-    pub(crate) fn recipient_hubs(&self) -> Option<BTreeSet<HubId>> {
-        Some(self.views.as_ref()?.iter().flat_map(|view| &view.hubs).copied().collect())
     }
 
     pub(crate) fn count_outstanding_views(&self) -> u32 {
@@ -204,8 +212,9 @@ impl AudienceChecker {
             return;
         }
 
+        let hubs = collect_hubs(&permitted);
         let possible_recipients =
-            intern(&mut self.interned, permitted.iter().flat_map(|view| &view.hubs).copied().collect::<BTreeSet<_>>());
+            self.interned.get(&*hubs).cloned().unwrap_or_else(|| intern(&mut self.interned, hubs.into_owned()));
         self.recipients.insert(index, Some(possible_recipients));
 
         if let Some(header) = header {
@@ -256,7 +265,7 @@ impl AudienceChecker {
             return report(Verdict::Incomplete, "the KEYGRANT of this view is not shown, so its audience is unknown");
         };
 
-        let Some(decided) = view.permitted.iter().find(|permitted| permitted.hubs == **members) else {
+        let Some(decided) = view.permitted.iter().find(|permitted| *permitted.hubs == **members) else {
             let surplus = members.iter().find(|hub| !view.permitted.iter().any(|view| view.hubs.contains(hub)));
             let message = match surplus {
                 Some(hub) => format!("the view's audience includes hub {hub}, which its RELEASE does not permit"),

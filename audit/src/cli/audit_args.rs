@@ -109,7 +109,7 @@ impl AuditArgs {
         let concerning = self.concerning.clone();
         let result = examine(
             &request,
-            &ReplayOptions { since: self.since, concerning, keep, observer: Some(&observer), partners },
+            &ReplayOptions { since: self.since, concerning, keep, observer: Some(&observer), partners, threads: None },
         );
         bar.finish_and_clear();
 

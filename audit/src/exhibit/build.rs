@@ -17,6 +17,7 @@ use cresset_timestamp::{RESPONSE_BYTES_MAX, response_path};
 
 use super::verify::verify;
 use crate::anchor::{Replica, Replicas};
+use crate::bundle::FileCheck;
 use crate::history::{AuditHistory, is_supersession};
 use crate::policy::decode_audit_part;
 use crate::replay::open_bundles;
@@ -42,7 +43,7 @@ pub fn build(
     if releases.is_empty() {
         return Ok(None);
     }
-    let bundles = open_bundles(sources, 0, &ReplayOptions::default(), &mut Findings::default())?;
+    let bundles = open_bundles(sources, 0, FileCheck::WhenRead, &ReplayOptions::default(), &mut Findings::default())?;
     let replicas = Replicas::from_bundles(&bundles);
 
     // A view whose opening was erased can no longer be tied to the object, unless the document brings it.

@@ -6,7 +6,7 @@ use cresset_policy::history::HistoryRecord;
 use cresset_policy::{HubPrincipal, ReleaseAudit};
 use cresset_protocol::codec;
 use cresset_protocol::envelope::KeyGrantShare;
-use cresset_protocol::ids::{Commitment, LeafIndex};
+use cresset_protocol::ids::Commitment;
 use cresset_protocol::log::fetch::FetchShare;
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
@@ -20,52 +20,50 @@ use crate::attachments::FetchRecord;
 use crate::facts::{CheckedDecisionTable, MatchSummary};
 use crate::formatting::{sanitise_for_terminal, short_format_name};
 use crate::membership::format_hub_name;
-use crate::policy::{ReleaseEvaluation, evaluate_release, find_release_fault};
+use crate::policy::{ReleaseEvaluation, find_release_fault};
 
 impl RecordChecker<'_, '_> {
-    /// Checks a RELEASE record, a hub's decision to share an object, by running the sharing rules (policy) again
-    /// and comparing the results. `current` is the log entry, and `opening` reveals its record. `audit` is the
-    /// table of the decision's inputs and results, if the hub exported it. Faults are added to the audit's
-    /// findings.
-    pub(super) fn check_release(&mut self, current: &IndexedLeaf<'_>, opening: &Opening, audit: Option<&[u8]>) {
-        let Some(share) = self.ok_or_report_invalid(current, ReleaseShare::decode(&opening.share)) else { return };
+    /// Checks a RELEASE record, a hub's decision to share an object, against the log so far, and reports its
+    /// `evaluation`. `audit` is the table of the decision's inputs and results, if the hub exported it.
+    pub(super) fn check_release(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        evaluation: ReleaseEvaluation,
+        audit: Option<&[u8]>,
+    ) {
+        let share = &evaluation.open.share;
 
         // The decision must name the policy and the member list that were in force.
         if let Some(fault) =
-            find_release_fault(self.out.policies.in_force.as_deref(), &share, self.cx.chain.as_ref(), &self.cx.policies)
+            find_release_fault(self.out.policies.in_force.as_deref(), share, self.cx.chain.as_ref(), &self.cx.policies)
         {
             self.report_invalid(current, fault);
         }
-        self.check_and_record_release_roster(current, &share);
+        self.check_and_record_release_roster(current, share);
 
         // The object may be an alert, whose timeline will then refer to this decision.
-        self.out.alerts.record_release(current.index, current.leaf.time.0, &share);
+        self.out.alerts.record_release(current.index, current.leaf.time.0, share);
 
-        // Make the decision again from its logged inputs, and keep the outcome for the report.
-        let origin = self.owner.as_ref().map(|owner| owner.hub);
-        let roster = self.cx.chain.as_ref();
-        let policies = &self.cx.policies;
-        let evaluation =
-            evaluate_release(LeafIndex(current.index), current.leaf, share, audit, origin.as_ref(), roster, policies);
         self.report_faults_and_count_release(current, &evaluation, audit);
         if let (Some(table), Some(bytes)) = (&evaluation.table, audit) {
             self.record_top_level_tlp(table);
             if table.is_history() {
-                self.check_history_release(current, &evaluation.open.share, table, bytes);
+                self.check_history_release(current, share, table, bytes);
             }
             let is_confirmed = evaluation.decisions.is_some();
-            let has_source = is_confirmed && policies.engine(&table.bundles).is_ok_and(|engine| engine.reads_source());
+            let has_source =
+                is_confirmed && self.cx.policies.engine(&table.bundles).is_ok_and(|engine| engine.reads_source());
             let checked = CheckedDecisionTable { audit: table, bytes, is_confirmed, has_source };
-            self.out.facts.record_release(current.index, current.leaf.time.0, &evaluation.open.share, &checked);
+            self.out.facts.record_release(current.index, current.leaf.time.0, share, &checked);
         }
         self.check_import_and_record_release(current, &evaluation, audit);
 
         // The next log entries must publish exactly what was decided.
-        let release = evaluation.open;
+        let mut release = evaluation.open;
         self.out.attachments.record_release(
             (release.share.uuid, current.index),
             release.share.views,
-            release.recipient_hubs(),
+            release.recipients.take(),
         );
         self.releases.insert(current.leaf.commitment, release);
         self.current_release = Some(current.leaf.commitment);

@@ -2,6 +2,7 @@
 //! that no release decision rests on an old roster after a newer one was logged.
 
 pub(crate) mod decisions;
+pub(crate) mod inspect;
 mod openings;
 mod private;
 mod public;
@@ -13,13 +14,11 @@ use std::sync::Arc;
 
 use cresset_protocol::ids::{Commitment, LeafIndex, LogId, NodeHash, RosterDigest, RosterVersion, UnixSeconds};
 use cresset_protocol::log::bundle::{BundledLog, SidecarItem};
-use cresset_protocol::log::entry::Entry;
 use cresset_protocol::log::heads::HeadsTable;
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::{Leaf, LeafKind};
 use cresset_protocol::log::manifest::PreviousGeneration;
 use cresset_protocol::log::public::DestructionStatus;
-use cresset_protocol::log::record::Opening;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde::Serialize;
@@ -39,6 +38,7 @@ use crate::tiles::TreeBuilder;
 use crate::transfers::TransferRecords;
 use crate::verdict::Verdict;
 use crate::views::{AudienceChecker, OpenRelease, RecipientsByView};
+use inspect::Inspection;
 use openings::{AbsentOpenings, ExpectedRecords};
 
 /// How many periodic HEADS leaves may be logged while a RELEASE is still queued. This bounds how far a release can be backdated.
@@ -142,7 +142,6 @@ pub(crate) struct RecordChecker<'a, 'c> {
     size: u64,
     /// Whether the bundle must contain the log's private records: it is the owner's, and `--public-only` is not set.
     expects_private_records: bool,
-    is_own_log: bool,
     /// Whether the bundle has the auditor-only part of any record of this log.
     has_audit: bool,
     hub_name: String,
@@ -203,7 +202,6 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
 
             // An export also has copies of other hubs' logs, but private records only for the hub's own.
             expects_private_records: listed.own && !cx.public_only,
-            is_own_log: listed.own,
             has_audit: bundle.has_audit_parts(&listed.log),
             audiences: AudienceChecker::new(cx.consortium, listed.log, hub_id),
             hub_name,
@@ -233,12 +231,13 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     /// Checks the next entry (leaf) of a log. A leaf only commits to a record; `item` is the exported data that
     /// goes with it, and may include the opening, which reveals the record. `tree` is the log's Merkle tree so far.
     ///
-    /// Faults become findings. An error means only that the export could not be read.
+    /// Faults, including those of the leaf's `inspection`, become findings. An error means only that the export could not be read.
     pub(crate) fn check_leaf(
         &mut self,
         index: u64,
         leaf: &Leaf,
         item: Option<&SidecarItem>,
+        inspection: Inspection,
         tree: &TreeBuilder<'_>,
     ) -> Result<(), BundleReadError> {
         let current = IndexedLeaf { index, leaf, header: item.and_then(|item| item.header.as_deref()), tree };
@@ -252,7 +251,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         self.out.roster_spans.record_leaf(&self.rosters_in_force, index, leaf.time);
 
         // First check the part that every hub sees. If that is broken, the record cannot be trusted.
-        if let Err(fault) = self.check_public_entry(leaf, item) {
+        if let Inspection::InvalidEntry(fault) = inspection {
             self.report_invalid(&current, fault);
             return Ok(());
         }
@@ -262,7 +261,31 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
 
         // Then check the record that the leaf commits to.
         let opening = item.and_then(|item| item.opening.as_ref());
-        let is_heartbeat = self.check_opening_and_detect_slot(&current, opening)? || leaf.kind == LeafKind::Heads;
+        let is_slot = match (inspection, opening) {
+            (Inspection::Unreadable(error), _) => return Err(*error),
+            (Inspection::InvalidOpening(fault), _) => {
+                self.report_invalid(&current, fault);
+                false
+            }
+            (Inspection::Opened(record), Some(opening)) if leaf.kind.opening_is_public() => {
+                if let Err(fault) = record {
+                    self.report_invalid(&current, fault);
+                }
+                self.current_release = None;
+                self.check_public_record(&current, opening);
+                false
+            }
+            (Inspection::Opened(record), Some(opening)) => {
+                self.check_private_record(&current, opening, record) == Some(RecordKind::Slot)
+            }
+            _ => {
+                self.record_absent_opening(&current);
+
+                // A legitimately undisclosed PRIVATE leaf may be a time-slot leaf.
+                leaf.kind == LeafKind::Private && (self.out.selection.may_omit(index) || !self.expects_private_records)
+            }
+        };
+        let is_heartbeat = is_slot || leaf.kind == LeafKind::Heads;
 
         // A withdrawal takes an earlier entry back. Remember its hash, to check later that it exists.
         if leaf.kind == LeafKind::Withdraw {
@@ -275,48 +298,6 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
             self.out.scope_end = index + 1;
         }
         Ok(())
-    }
-
-    /// Checks the entry as other hubs see it: with its header, and with its opening only if that is public.
-    fn check_public_entry(&self, leaf: &Leaf, item: Option<&SidecarItem>) -> Result<(), String> {
-        let is_public = leaf.kind.opening_is_public();
-        if !is_public && !leaf.flags.header_follows && item.is_none() {
-            return Ok(());
-        }
-
-        let opening = if is_public { item.and_then(|item| item.opening.clone()) } else { None };
-        let entry = Entry { leaf: *leaf, header: item.and_then(|item| item.header.clone()), opening };
-        entry.check(&self.cx.consortium, &self.log).map_err(format_error)?;
-        Ok(())
-    }
-
-    /// Checks a leaf's record, or notes its absence. Returns whether the leaf counts as a periodic time-slot leaf.
-    fn check_opening_and_detect_slot(
-        &mut self,
-        current: &IndexedLeaf<'_>,
-        opening: Option<&Opening>,
-    ) -> Result<bool, BundleReadError> {
-        match opening {
-            Some(opening) if current.leaf.kind.opening_is_public() => {
-                if self.has_audit
-                    && let Err(fault) = self.read_audit_part(current, opening)?
-                {
-                    self.report_invalid(current, fault);
-                }
-
-                self.current_release = None;
-                self.check_public_record(current, opening);
-                Ok(false)
-            }
-            Some(opening) => Ok(self.check_private_opening(current, opening)? == Some(RecordKind::Slot)),
-            None => {
-                self.record_absent_opening(current);
-
-                // A legitimately undisclosed PRIVATE leaf may be a time-slot leaf.
-                let may_be_hidden = self.out.selection.may_omit(current.index) || !self.expects_private_records;
-                Ok(current.leaf.kind == LeafKind::Private && may_be_hidden)
-            }
-        }
     }
 
     /// Records that a valid checkpoint covers all leaves so far, which makes the confirmations in them count.

@@ -1,15 +1,13 @@
-//! Authenticates private records against their leaves, and accounts for those that the bundle does not reveal.
+//! Passes private records to their checks, and accounts for those that the bundle does not reveal.
 
 use cresset_protocol::ids::LeafIndex;
 use cresset_protocol::log::bundle::LogPaths;
 use cresset_protocol::log::kinds::RecordKind;
 use cresset_protocol::log::leaf::LeafKind;
-use cresset_protocol::log::record::{AuditPart, Opening};
+use cresset_protocol::log::record::Opening;
 
+use super::inspect::{Content, InspectedRecord};
 use super::{IndexedLeaf, RecordChecker};
-use crate::bundle::BundleReadError;
-use crate::formatting::format_error;
-use crate::policy::decode_audit_part;
 use crate::signature::VerifiedBundleSignature;
 use crate::verdict::Verdict;
 
@@ -17,87 +15,62 @@ use crate::verdict::Verdict;
 const RESTORES_NAMED: usize = 3;
 
 impl RecordChecker<'_, '_> {
-    /// Checks a private record that a hub reveals to its auditor. The log entry (leaf) holds only a commitment to
-    /// the record, so this first verifies that the revealed data, `opening`, matches it, and then checks the
-    /// content.
-    ///
-    /// Returns the record's kind, or `None` if the record is unknown or does not belong to the leaf. Faults become
-    /// findings; an error means that the hub's export could not be read.
-    pub(super) fn check_private_opening(
+    /// Checks whether what a private record says was allowed, once its `opening` is known to match its leaf. Returns the
+    /// record's kind, or `None` if that is unknown or does not belong in this leaf.
+    pub(super) fn check_private_record(
         &mut self,
         current: &IndexedLeaf<'_>,
         opening: &Opening,
-    ) -> Result<Option<RecordKind>, BundleReadError> {
-        // A hub can reveal only its own records, and each must match the commitment in its leaf.
-        if !self.is_own_log {
-            self.report_invalid(current, "unexpected private opening for another hub's log");
-            return Ok(None);
-        }
-        if let Err(error) = opening.check(&self.cx.consortium, &self.log, current.leaf) {
-            self.report_invalid(current, format_error(error));
-            return Ok(None);
-        }
-
-        // The record must be of a kind that we know, and that this kind of log entry may carry.
-        let kind = match RecordKind::of_share(&opening.share) {
-            Some(kind) if current.leaf.kind.is_known() => kind,
-            _ => {
-                self.check_unknown_record(current, opening)?;
-                return Ok(None);
+        record: Result<InspectedRecord, String>,
+    ) -> Option<RecordKind> {
+        // A record from a newer version cannot be interpreted, but its audit part must still match.
+        let Some(kind) = RecordKind::of_share(&opening.share).filter(|_| current.leaf.kind.is_known()) else {
+            if let Err(fault) = record {
+                self.report_invalid(current, fault);
+            } else if current.leaf.kind.is_known() {
+                self.report_unsupported_data(current, "the kind of its record");
             }
+            return None;
         };
         if kind.rule(current.leaf.kind).is_none() {
             self.report_invalid(current, format!("this kind of record is not allowed in a {} leaf", current.leaf.kind));
-            return Ok(None);
+            return None;
         }
 
-        // The record is what the hub logged. Now check whether what it says was allowed.
         *self.out.counts.private_openings.entry(format!("{kind:?}")).or_default() += 1;
-        match self.read_audit_part(current, opening)? {
-            Ok(part) => {
-                let audit = part.as_ref().map(|part| part.audit.as_slice());
-                self.dispatch_private_record(current, kind, opening, audit);
-            }
-            Err(fault) => self.report_invalid(current, fault),
-        }
-
-        Ok(Some(kind))
-    }
-
-    /// Checks a record from a newer version. It cannot be interpreted, but its audit part must still match.
-    fn check_unknown_record(&mut self, current: &IndexedLeaf<'_>, opening: &Opening) -> Result<(), BundleReadError> {
-        if let Err(fault) = self.read_audit_part(current, opening)? {
-            self.report_invalid(current, fault);
-        } else if current.leaf.kind.is_known() {
-            self.report_unsupported_data(current, "the kind of its record");
-        }
-        Ok(())
-    }
-
-    /// Passes a private record to the check for its kind, once it is known to match its log entry, `current`.
-    /// `opening` holds the record, and `audit` the additional details that only auditors get, if the hub exported
-    /// them.
-    fn dispatch_private_record(
-        &mut self,
-        current: &IndexedLeaf<'_>,
-        kind: RecordKind,
-        opening: &Opening,
-        audit: Option<&[u8]>,
-    ) {
         // A decision to share (RELEASE) is directly followed by the records that carry it out: those that hand out
         // keys and publish the data. Any other record ends that run.
         if !matches!(kind, RecordKind::Publish | RecordKind::KeyGrant) {
             self.current_release = None;
         }
 
+        match record {
+            Ok(record) => self.dispatch_private_record(current, kind, opening, record),
+            Err(fault) => self.report_invalid(current, fault),
+        }
+        Some(kind)
+    }
+
+    /// Passes a private record to the check for its kind.
+    fn dispatch_private_record(
+        &mut self,
+        current: &IndexedLeaf<'_>,
+        kind: RecordKind,
+        opening: &Opening,
+        record: InspectedRecord,
+    ) {
+        let audit = record.audit.as_ref().map(|part| part.audit.as_slice());
+        match record.content {
+            Content::Release(evaluation) => return self.check_release(current, *evaluation, audit),
+            Content::Slot(statements) => return self.record_slot(current, statements.zip(audit)),
+            Content::Other => {}
+        }
+
         match kind {
+            RecordKind::Release | RecordKind::Slot => {}
             RecordKind::Publish => self.check_publish(current, opening, audit),
-            RecordKind::Release => self.check_release(current, opening, audit),
             RecordKind::KeyGrant => self.check_key_grant(current, opening),
             RecordKind::Withdraw => self.check_and_record_withdrawal(current, opening, audit),
-
-            // A batch of the hub's statements about others' objects, such as receipts.
-            RecordKind::Slot => self.check_and_record_slot_statements(current, opening, audit),
 
             // A step in the handling of an alert, kept for the alert's timeline.
             RecordKind::AlertAck => {
@@ -128,23 +101,11 @@ impl RecordChecker<'_, '_> {
             | RecordKind::Contacts => {}
         }
 
-        // The handlers for Publish, Release and Slot records report a missing auditor-only part themselves.
-        if audit.is_none() && !matches!(kind, RecordKind::Publish | RecordKind::Release | RecordKind::Slot) {
+        // The handler for Publish records reports a missing auditor-only part itself.
+        if audit.is_none() && kind != RecordKind::Publish {
             let fault = format!("the audit part of this {kind:?} record is not shown");
             self.report_missing_record(current.index, &fault);
         }
-    }
-
-    /// Reads and verifies a record's auditor-only part, if the bundle has it. The inner error says why it is
-    /// invalid.
-    pub(super) fn read_audit_part(
-        &self,
-        current: &IndexedLeaf<'_>,
-        opening: &Opening,
-    ) -> Result<Result<Option<AuditPart>, String>, BundleReadError> {
-        let path = LogPaths(self.log).audit(LeafIndex(current.index));
-        let Some(bytes) = self.bundle.read(&path)? else { return Ok(Ok(None)) };
-        Ok(decode_audit_part(&bytes, opening).map(Some))
     }
 
     /// Accounts for a leaf whose record the bundle does not reveal.

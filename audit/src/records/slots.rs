@@ -1,11 +1,8 @@
 //! Checks time-slot leaves: periodic log entries that commit to a hub's receipts and erasures of other hubs' objects.
 
-use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
-use cresset_protocol::limits::SHARE_BYTES_MAX;
 use cresset_protocol::log::public::DestructionStatus;
-use cresset_protocol::log::record::Opening;
-use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotAudit, SlotShare, SlotStatement};
+use cresset_protocol::log::slot::{LeafRef, ReceiptOutcome, SlotStatement};
 
 use super::{IndexedLeaf, Receipt, RecordChecker};
 use crate::departure::DepartureDeclaration;
@@ -15,28 +12,12 @@ use crate::journey::JourneyStep;
 use crate::verdict::Verdict;
 
 impl RecordChecker<'_, '_> {
-    pub(super) fn check_and_record_slot_statements(
-        &mut self,
-        current: &IndexedLeaf<'_>,
-        opening: &Opening,
-        audit: Option<&[u8]>,
-    ) {
-        let Some(share) =
-            self.ok_or_report_invalid(current, codec::decode::<SlotShare>(&opening.share, SHARE_BYTES_MAX))
-        else {
-            return;
-        };
-        let Some(audit) = audit else {
+    /// Records a slot's verified statements, and the events in its audit part.
+    pub(super) fn record_slot(&mut self, current: &IndexedLeaf<'_>, shown: Option<(Vec<SlotStatement>, &[u8])>) {
+        let Some((statements, audit)) = shown else {
             return self.report_missing_record(current.index, "this time slot's statements are not in the bundle");
         };
-
-        let rebuilt = SlotAudit::decode(audit).and_then(|part| Ok((part.slot(share.start)?, part)));
-        let Some((slot, part)) = self.ok_or_report_invalid(current, rebuilt) else { return };
-        if slot.share(share.suite) != share {
-            return self.report_invalid(current, "the statements do not match the time slot's commitment");
-        }
-
-        for statement in &part.statements {
+        for statement in &statements {
             self.record_and_check_statement(current, statement);
         }
 

@@ -13,6 +13,7 @@ mod fetches;
 mod flip;
 mod history;
 mod keys;
+mod large;
 mod omissions;
 mod operations;
 mod replay;

@@ -47,7 +47,11 @@ use log::{Log, START};
 pub use second::replay;
 use signers::Signer;
 
-pub const COUNTRIES: [&str; 4] = ["AT", "LU", "EE", "FI"];
+/// A fixture with fewer hubs takes the first ones.
+pub const COUNTRIES: [&str; 27] = [
+    "AT", "LU", "EE", "FI", "BE", "BG", "CY", "CZ", "DE", "DK", "ES", "FR", "GR", "HR", "HU", "IE", "IT", "LT", "LV",
+    "MT", "NL", "PL", "PT", "RO", "SE", "SI", "SK",
+];
 
 pub struct Consortium {
     pub id: ConsortiumId,

@@ -58,8 +58,12 @@ impl AuditFixture {
 
     /// Every log begins with these policies, one after the other.
     pub fn begin_under(policies: &[PolicyShare]) -> Self {
+        Self::begin_with_hubs(4, policies)
+    }
+
+    pub fn begin_with_hubs(hubs: u8, policies: &[PolicyShare]) -> Self {
         let mut consortium = Consortium::found();
-        let mut logs: Vec<Log> = (0..4).map(|n| Log::plan(consortium.id, hub_id(n), &domain(n), None)).collect();
+        let mut logs: Vec<Log> = (0..hubs).map(|n| Log::plan(consortium.id, hub_id(n), &domain(n), None)).collect();
         let members: Vec<Vec<&Log>> = logs.iter().map(|log| vec![log]).collect();
         consortium.admit(&members.iter().map(Vec::as_slice).collect::<Vec<_>>());
         let roster = consortium.chain().current();
@@ -284,7 +288,7 @@ impl AuditFixture {
 
     /// What hub `n` exports: its own log in full, the others as replicas.
     pub fn export(&self, n: usize) -> InMemoryBundle {
-        let logs: Vec<_> = (0..4).map(|at| (&self.logs[at], self.logs[at].size(), at == n)).collect();
+        let logs: Vec<_> = self.logs.iter().enumerate().map(|(at, log)| (log, log.size(), at == n)).collect();
         self.consortium.bundle(&logs)
     }
 }

@@ -1,4 +1,4 @@
-//! Months of sharing between the four hubs: any sender, any labels, receipts, withdrawals, and signed exports.
+//! Months of sharing between hubs: any sender, any labels, receipts, withdrawals, and signed exports.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub struct TrafficFixture {
     pub story: AuditFixture,
     pub now: u64,
     /// What each hub will state in its next slot.
-    pub waiting: [Vec<SlotStatement>; 4],
+    pub waiting: Vec<Vec<SlotStatement>>,
     engine: Engine,
     roster: Arc<VerifiedRoster>,
     /// Headers by sender and audience.
@@ -51,13 +51,16 @@ impl SharedTestObject {
 
 impl TrafficFixture {
     pub fn begin() -> Self {
-        let story = AuditFixture::begin();
+        Self::continuing(AuditFixture::begin())
+    }
+
+    pub fn continuing(story: AuditFixture) -> Self {
         let engine = Engine::baseline().unwrap();
         let mut traffic = Self {
             roster: story.roster(),
+            waiting: vec![Vec::new(); story.logs.len()],
             story,
             now: 0,
-            waiting: Default::default(),
             engine,
             grants: BTreeMap::new(),
             objects: 0,
@@ -101,7 +104,7 @@ impl TrafficFixture {
             let index = story.view(&view.marking, header);
             shared.views.push((story.leaf(index), view.hubs));
         }
-        for hub in 0..4 {
+        for hub in 0..self.waiting.len() {
             let outcome = ReceiptOutcome::Admitted;
             let at = UnixSeconds(self.now + 1);
             self.waiting[hub].extend(shared.view_of(hub).map(|target| SlotStatement::Receive {
@@ -230,11 +233,11 @@ impl TrafficFixture {
 
     /// Every hub logs its statements and signs; then each confirms the others.
     pub fn heartbeat(&mut self) {
-        for hub in 0..4 {
+        for hub in 0..self.waiting.len() {
             self.story.state(hub, std::mem::take(&mut self.waiting[hub]));
             self.story.logs[hub].checkpoint();
         }
-        for hub in 0..4 {
+        for hub in 0..self.waiting.len() {
             let (before, rest) = self.story.logs.split_at_mut(hub);
             let (log, after) = rest.split_first_mut().unwrap();
             log.heads(&before.iter().chain(&*after).collect::<Vec<&Log>>(), &self.roster);

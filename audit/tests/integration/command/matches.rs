@@ -19,7 +19,7 @@ fn send(months: &mut ArchivesFixture, (from, to): (usize, &[usize]), kind: &str,
 
 fn export(months: &mut ArchivesFixture) {
     months.traffic.heartbeat();
-    for (hub, country) in COUNTRIES.iter().enumerate() {
+    for (hub, country) in COUNTRIES[..4].iter().enumerate() {
         months.write(&country.to_lowercase(), &months.traffic.export(hub));
     }
 }
