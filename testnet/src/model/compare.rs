@@ -1,11 +1,13 @@
 //! Compares the hubs with the model: outputs, receipts and the audit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 
+use super::deliveries::Deliveries;
 use super::hubs::{Hubs, Uuids, array_items, map_concurrently};
+use super::marker::Marker;
 use super::outputs::{Output, View};
 use super::reference::{Model, Visibility};
 use super::step::{Member, to_word};
@@ -15,6 +17,9 @@ const READERS: usize = 4;
 /// The receipts that say "not served".
 const COMPLIANT: [&str; 5] = ["destroyed", "no-copy", "revoked", "scheduled", "awaits-person"];
 const DESTROYED: [&str; 2] = ["destroyed", "no-copy"];
+/// Exit codes of `cresset-audit`.
+const AUDIT_UNCONFIRMED: i32 = 11;
+const AUDIT_INCOMPLETE: i32 = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FaultKind {
@@ -41,6 +46,7 @@ pub(super) fn find_output_differences(
     model: &Model,
     uuids: &BTreeMap<u32, Uuids>,
     outputs: &[Output],
+    deliveries: &mut Deliveries,
 ) -> Result<Vec<Fault>> {
     let mut members = Member::value_variants().to_vec();
     members.retain(|member| model.situation.is_compared(*member));
@@ -60,17 +66,17 @@ pub(super) fn find_output_differences(
 
     views.retain(|view| view.member == Member::Lu || !Output::COPIES.contains(&view.output));
 
-    let faults = map_concurrently(READERS, &views, |view| compare_view_with_model(hubs, model, uuids, *view));
-    Ok(faults.into_iter().collect::<Result<Vec<_>>>()?.concat())
+    let contents = map_concurrently(READERS, &views, |view| view.read_visible_marker_words(hubs, model, uuids));
+    let mut faults = Vec::new();
+    for (view, shown) in views.into_iter().zip(contents) {
+        let shown = shown?;
+        deliveries.record_shown(view.member, &shown);
+        faults.extend(compare_view_with_model(model, view, &shown));
+    }
+    Ok(faults)
 }
 
-fn compare_view_with_model(
-    hubs: &Hubs<'_>,
-    model: &Model,
-    uuids: &BTreeMap<u32, Uuids>,
-    view: View,
-) -> Result<Vec<Fault>> {
-    let shown = view.read_visible_marker_words(hubs, model, uuids)?;
+fn compare_view_with_model(model: &Model, view: View, shown: &BTreeSet<Marker>) -> Vec<Fault> {
     let place = format!("{} for {} at {}", to_word(&view.output), to_word(&view.account), to_word(&view.member));
 
     let mut faults = Vec::new();
@@ -87,7 +93,7 @@ fn compare_view_with_model(
             faults.push(Fault { object: marker.object, kind, detail: format!("{place} {verb} {content:?} {marker}") });
         }
     }
-    Ok(faults)
+    faults
 }
 
 /// Each holder of a withdrawn object must have confirmed that it does not serve it. The outputs show whether that is true.
@@ -141,8 +147,8 @@ fn find_receipt_state(withdrawal: &serde_json::Value, member: Member) -> Option<
     receipt["state"].as_str()
 }
 
-/// Replays the bundles of all hubs. `worst` is the highest acceptable exit code of the auditor's program.
-pub(super) fn export_and_audit_bundles(hubs: &Hubs<'_>, worst: i32) -> Result<()> {
+/// Replays the bundles of all hubs, and checks rules. They may be incomplete only if the sequence `loses_records`.
+pub(super) fn export_and_audit_bundles(hubs: &Hubs<'_>, deliveries: &Deliveries, loses_records: bool) -> Result<()> {
     let mut bundles = Vec::new();
     for hub in hubs.network.running_hubs().into_iter().map(|n| hubs.network.hub(n)) {
         let bundle = hub.site.directory.join("bundle");
@@ -151,6 +157,7 @@ pub(super) fn export_and_audit_bundles(hubs: &Hubs<'_>, worst: i32) -> Result<()
     }
 
     let replay = audit::run_audit_replay(hubs.officers.programs, &bundles, hubs.officers.consortium, None)?;
+    let worst = if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED };
     ensure!(replay.code <= worst, "the audit is {}:{}", replay.verdict, replay.format_findings());
-    Ok(())
+    deliveries.check_rules(hubs, &bundles, replay.code <= AUDIT_UNCONFIRMED)
 }

@@ -8,6 +8,7 @@ mod commands;
 mod compare;
 mod consortium;
 mod copies;
+mod deliveries;
 mod disturb;
 mod documents;
 mod generate;

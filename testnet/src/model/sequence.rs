@@ -10,6 +10,7 @@ use clap::ValueEnum;
 use super::clock::TestClock;
 use super::compare::{self, Fault, FaultKind};
 use super::consortium::{Consortium, FOUNDERS, Platform};
+use super::deliveries::Deliveries;
 use super::disturb;
 use super::hubs::{Hubs, Uuids, map_concurrently};
 use super::outputs::Output;
@@ -30,9 +31,6 @@ const PERFORMERS: usize = 12;
 const ACTION_TIME: Duration = Duration::from_secs(8);
 /// The idle time in which hubs must catch up after a disturbance. An embargo's timer takes 30 s to notice a clock step.
 const RECOVERY_TIME: Duration = Duration::from_secs(40);
-/// Exit codes of `cresset-audit`.
-const AUDIT_UNCONFIRMED: i32 = 11;
-const AUDIT_INCOMPLETE: i32 = 12;
 
 /// The first fault of an object, and the number of steps that had begun by then.
 pub(super) type Finding = (Fault, usize);
@@ -70,6 +68,7 @@ fn run_in_consortium(platform: &Platform, consortium: Consortium, steps: &[Step]
         pollers,
         model: Model::default(),
         uuids: BTreeMap::new(),
+        deliveries: Deliveries::default(),
         findings: BTreeMap::new(),
         begun: 0,
         is_settled: true,
@@ -115,6 +114,7 @@ struct Run<'a> {
     pollers: [PollingClient; 2],
     model: Model,
     uuids: BTreeMap<u32, Uuids>,
+    deliveries: Deliveries,
     findings: BTreeMap<u32, Finding>,
     begun: usize,
     /// Whether the hubs have had their time since the last step.
@@ -175,7 +175,8 @@ impl Run<'_> {
             performer.perform_operation(operation).map(|()| performer.uuids)
         });
 
-        for ((object, action, _), outcome) in jobs.iter().zip(outcomes) {
+        for ((object, action, operation), outcome) in jobs.iter().zip(outcomes) {
+            self.deliveries.record_operation(operation);
             match outcome {
                 Ok(uuids) => drop(self.uuids.insert(object.number, uuids)),
                 Err(error) => {
@@ -269,10 +270,7 @@ impl Run<'_> {
 
         // A lost disk takes the records of its last minutes, and of an emergency stop, with it (`docs/limits.md`).
         let loses_records = has_begun(Disturbance::RestoreOriginEarly) || loses_disk_during_stop(steps);
-        compare::export_and_audit_bundles(
-            &self.hubs,
-            if loses_records { AUDIT_INCOMPLETE } else { AUDIT_UNCONFIRMED },
-        )?;
+        compare::export_and_audit_bundles(&self.hubs, &self.deliveries, loses_records)?;
 
         // An expiry shows only then, and nothing else may change.
         self.execute_steps(&[Step::Begin(Disturbance::DaysPass), Step::End])?;
@@ -326,12 +324,9 @@ impl Run<'_> {
     }
 
     fn check_outputs_and_record_faults(&mut self, outputs: &[Output]) -> Result<()> {
-        self.record_faults_and_untrack_objects(compare::find_output_differences(
-            &self.hubs,
-            &self.model,
-            &self.uuids,
-            outputs,
-        )?);
+        let faults =
+            compare::find_output_differences(&self.hubs, &self.model, &self.uuids, outputs, &mut self.deliveries)?;
+        self.record_faults_and_untrack_objects(faults);
         Ok(())
     }
 
