@@ -103,6 +103,22 @@ pub(crate) fn run_query(
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// Verifies an exhibit, also with the Python verifier where the tests provide it. Returns what is proven, in words.
+pub(crate) fn verify_exhibit(programs: &Programs, file: &Path, consortium: &str) -> Result<String> {
+    let files = [file.to_owned()];
+    let text = run_query(programs, &files, consortium, &["verify"])?;
+
+    if let Some(mut python) = find_python_verifier() {
+        let second = capture_output(python.args(["--exhibit", "--json", "--consortium", consortium]).arg(file))?;
+        let second: Value = serde_json::from_slice(&second.stdout).context("the Python verifier printed no JSON")?;
+        let first: Value = serde_json::from_str(&run_query(programs, &files, consortium, &["verify", "--json"])?)?;
+        if first != second {
+            bail!("cresset-audit proves {first}, but the Python verifier {second}");
+        }
+    }
+    Ok(text)
+}
+
 /// Strips the trailing "Evidence" section from the output of `cresset-audit`.
 pub(crate) fn strip_evidence(answer: &str) -> &str {
     answer.split_once("\nEvidence:").map_or(answer, |(answer, _)| answer)
@@ -121,12 +137,16 @@ pub(crate) fn extract_rows(answer: &str, columns: &[&str]) -> Result<Vec<String>
         .collect())
 }
 
+fn find_python_verifier() -> Option<Command> {
+    let mut command = Command::new(std::env::var_os("CRESSET_VERIFIER_PYTHON").filter(|path| !path.is_empty())?);
+    command.args(["-m", "cresset_verify"]);
+    Some(command)
+}
+
 /// Where the tests provide the Python verifier, it must come to the same verdict, and show the same operations.
 fn check_python_verifier_agrees(arguments: &[OsString], report: &Value, code: i32) -> Result<()> {
-    let Some(python) = std::env::var_os("CRESSET_VERIFIER_PYTHON").filter(|path| !path.is_empty()) else {
-        return Ok(());
-    };
-    let second = capture_output(Command::new(python).args(["-m", "cresset_verify"]).args(arguments))?;
+    let Some(mut python) = find_python_verifier() else { return Ok(()) };
+    let second = capture_output(python.args(arguments))?;
     if second.status.code() != Some(code) {
         let printed = [second.stdout, second.stderr].concat();
         bail!(

@@ -1,5 +1,6 @@
 //! The demo: three hubs form a consortium, share an event under TLP, survive an outage and a crash, and are audited.
 
+mod court;
 mod search;
 mod summary;
 mod verdicts;
@@ -10,6 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use cresset_sim::SeededRandom;
 
+use self::court::{Auditor, HubExhibits};
 use self::summary::DemoSummary;
 use super::{formats, handshake, release_report};
 use crate::answers::PublishedObject;
@@ -65,17 +67,27 @@ pub(crate) fn run_introductory_demo(directory: &Path, seed: u64) -> Result<()> {
         agreed_at: 0,
     };
     let summary = demo.run_steps(&programs)?;
+    let consortium = demo.founded.consortium;
     drop(network);
 
-    print_conclusion(&story, &summary, &programs, directory);
+    print_conclusion(&story, &summary, &programs, directory, &consortium);
     Ok(())
 }
 
 /// Prints the summary, and what the reader can try next.
-fn print_conclusion(story: &StepReporter, summary: &DemoSummary, programs: &Programs, directory: &Path) {
+fn print_conclusion(
+    story: &StepReporter,
+    summary: &DemoSummary,
+    programs: &Programs,
+    directory: &Path,
+    consortium: &str,
+) {
     println!("\nSummary");
     summary.print(story);
     println!("\nOpen the auditor's report in a browser:\n    {}", report_path(directory).display());
+    println!("\nVerify the exhibit yourself:");
+    let verifier = programs.directory().join("cresset-audit");
+    println!("    {} verify {} --consortium {consortium}", verifier.display(), exhibit_path(directory).display());
     println!("\nNext: start three hubs with sample accounts and this event, and get commands to try:");
     println!("    {} up --samples", programs.directory().join("cresset-testnet").display());
 }
@@ -83,6 +95,10 @@ fn print_conclusion(story: &StepReporter, summary: &DemoSummary, programs: &Prog
 /// The report is written next to the network's directory, because that is removed at the end.
 fn report_path(directory: &Path) -> PathBuf {
     directory.with_added_extension("html")
+}
+
+fn exhibit_path(directory: &Path) -> PathBuf {
+    directory.with_added_extension("exhibit")
 }
 
 fn start_hubs_and_print_status<'a>(
@@ -156,9 +172,18 @@ impl FirstLightDemo<'_, '_> {
             demo.await_confirmation_and_export_bundles(&mut summary)
         })?;
         summary.sign_ms = figures::read_last_signing_ms(self.network.hub(ESTONIA).site)?;
+        let exhibits = HubExhibits::write(self.network, self.directory)?;
         self.network.stop_all()?;
         self.run_step("An auditor verifies all three logs offline", |demo| {
             demo.audit_bundles(programs, &bundles, &mut summary)
+        })?;
+
+        let story = self.story;
+        let auditor = Auditor { story, programs, consortium: &self.founded.consortium, bundles: &bundles };
+        summary.rule =
+            story.run_step("The auditor asks who got Austria's TLP:RED", || auditor.check_rule(self.agreed_at))?;
+        story.run_step("The auditor proves the event to a court", || {
+            auditor.prove_event(&exhibits, &exhibit_path(self.directory))
         })?;
         Ok(summary)
     }

@@ -20,6 +20,7 @@ pub(super) struct DemoSummary {
     pub(super) sign_ms: Option<f64>,
     pub(super) verdict: String,
     pub(super) flipped_verdict: String,
+    pub(super) rule: String,
 }
 
 impl DemoSummary {
@@ -33,6 +34,7 @@ impl DemoSummary {
             ("signing", self.format_signing()),
             ("logs", format!("{} entries in three logs, {} objects", self.leaves, self.objects)),
             ("audit", format!("{} as exported, {} with one bit flipped", self.verdict, self.flipped_verdict)),
+            ("rule", self.rule.clone()),
             ("total", format!("{:.0} s; nothing is left running", story.elapsed_seconds())),
         ];
         story.print_table(&rows.map(|(label, text)| vec![label.to_owned(), text]));
