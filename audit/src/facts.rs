@@ -95,6 +95,8 @@ pub(crate) struct ReleaseInputs {
     pub(crate) container: Tlp,
     pub(crate) labels: TlpSet,
     pub(crate) sectors: BTreeSet<Sector>,
+    /// Detectors up to 0.5.0 missed sectors, such as those of alerts.
+    pub(crate) may_lack_sectors: bool,
     /// `None` if it was not recorded, because no rule of that time asked for it.
     pub(crate) source: Option<String>,
 }
@@ -106,6 +108,7 @@ impl ReleaseInputs {
             container: audit.container_marking().map_or(Tlp::Red, |container| container.tlp),
             labels: audit.classes.iter().map(|class| class.tlp).collect(),
             sectors: audit.classes.iter().flat_map(|class| &class.findings.victim_sectors).copied().collect(),
+            may_lack_sectors: matches!(audit.detectors.strip_prefix("cresset-detectors/"), Some("1" | "2" | "3")),
             source: audit.situation.object.source.clone().or_else(|| table.has_source.then(|| OPERATORS.to_owned())),
         }
     }

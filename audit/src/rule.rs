@@ -160,9 +160,10 @@ impl SharingRule {
             source => source.as_ref().map(|source| self.limit.source.contains(source)),
         };
 
-        if content.labels.strictest() < Some(least) || !is_in_sector || is_from_source == Some(false) {
+        let is_in_other_sector = !is_in_sector && !inputs.may_lack_sectors;
+        if content.labels.strictest() < Some(least) || is_in_other_sector || is_from_source == Some(false) {
             RuleAnswer::Holds
-        } else if content.tlp < least || is_from_source.is_none() {
+        } else if content.tlp < least || !is_in_sector || is_from_source.is_none() {
             RuleAnswer::Unknown
         } else {
             RuleAnswer::Broken

@@ -119,8 +119,8 @@ impl AppliedRule<'_> {
         missing.extend(self.senders.iter().filter_map(|hub| find_missing_records(history, check, report, hub)));
         if undecided > 0 {
             missing.push(format!(
-                "the label, source or group of {}: add the bundle of each object's owner. If it is there, the logs \
-                 do not record this",
+                "the label, sector, source or group of {}: add the bundle of each object's owner. If it is there, the \
+                 logs do not record this",
                 format_count(undecided, "exit")
             ));
         }
