@@ -25,7 +25,7 @@ pub struct ShowArguments {
     /// Wait up to this many seconds for the object to arrive (at most 300).
     #[arg(long, value_name = "SECONDS")]
     wait: Option<u64>,
-    /// Also write an exhibit for `cresset-audit verify`: the content that was released, with its signed records.
+    /// Also write an exhibit for `cresset-audit verify`: the released content of the newest version, with its signed records.
     #[arg(long, value_name = "FILE")]
     proof: Option<PathBuf>,
     /// Enclose only what this hub was sent: its country or domain [default: what any hub was sent].
@@ -81,6 +81,8 @@ fn write_exhibit(
     let exhibit = client.call(super::EXHIBIT.at(&answer.summary.uuid), &ExhibitQuery { sent_to })?;
     if exhibit.views == 0 {
         eprintln!("note: the exhibit has no content: no hub was sent any, or this hub no longer has it as it was sent");
+    } else {
+        eprintln!("warning: the exhibit has the object's content, unencrypted; `cresset log prove` writes a proof without it");
     }
     files::write_private(path, &BASE64.decode(exhibit.file.as_bytes()).map_err(|_| ClientError::Cut)?)
 }
