@@ -102,7 +102,8 @@ impl Store {
             return Ok(());
         };
 
-        let mut selection = RecordSelection { period, filter: &mut |_, _, _| Ok(true) };
+        // A period begins at the first leaf with a later time, which may be from an old jump of the clock.
+        let mut selection = RecordSelection { period, filter: &mut |_, leaf, _| Ok(Some(leaf.time) >= period.since) };
         let withheld = self.export_leaves(writer, record, size, range.clone(), Some(&mut selection))?;
         self.export_audit_parts(writer, record, range, &withheld)
     }
