@@ -150,6 +150,7 @@ fn create_keys_and_enrolment_request(
     // With `--consortium`, set up the data directory here. Otherwise `cresset hub init` must have done so.
     if let Some(text) = &arguments.consortium {
         init::create_data_dir(config, &init::parse_or_load_consortium_id(text)?)?;
+        mark_consortium_confirmed(config)?;
     }
     let consortium =
         load_required_consortium_id(&DataDir::from_backend(&storage::open_for_writing(&config.hub)?, &config.hub))?;
@@ -342,6 +343,13 @@ pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments
     let data_dir = DataDir::from_backend(&storage::open_for_reading(&config.hub)?, &config.hub);
     load_required_consortium_id(&data_dir)?;
 
+    // Anybody can write an invitation to a consortium of their own. The code covers the consortium id, so a real officer's
+    // program accepts it only if the invitation was real.
+    if unconfirmed_marker_path(config).exists() && !ask_whether_code_is_confirmed() {
+        return Err(NodeError::CodeNotConfirmed);
+    }
+    mark_consortium_confirmed(config)?;
+
     // A running hub would not notice a roster that is only written to its files, so try handing everything to it first.
     // If it answers at all, its success or error is final.
     let hub = ControlClient::new(&config.api.socket);
@@ -376,6 +384,26 @@ pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments
     let roster = verify_and_store_rest_of_welcome(import, &*keys, &bundle, WelcomePurpose::Enrolment)?;
     let report = WelcomeReport::new(&written, &roster, system_clock()())?;
     Ok(output.print_success(&report, |report| format_finish_report(report, STOPPED))?)
+}
+
+/// This file exists while the stored consortium id rests on an invitation alone.
+pub(super) fn unconfirmed_marker_path(config: &Config) -> PathBuf {
+    config.hub.data_dir.join("consortium.unconfirmed")
+}
+
+pub(super) fn mark_consortium_confirmed(config: &Config) -> Result<(), CommandError> {
+    let marker = unconfirmed_marker_path(config);
+    if !marker.exists() {
+        return Ok(());
+    }
+    std::fs::remove_file(&marker).map_err(|source| CommandError::file_error(&marker, source))
+}
+
+fn ask_whether_code_is_confirmed() -> bool {
+    eprint!("Call an officer, at a number that you knew before. Did their program accept your code? [y/N] ");
+    let mut answer = String::new();
+    let is_read = std::io::stdin().read_line(&mut answer).is_ok();
+    is_read && ["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str())
 }
 
 /// Hands a portion of a long chain to the running hub. Once that has proved unreachable, adds it to `import` instead.

@@ -106,6 +106,8 @@ pub(crate) enum NodeError {
     Invitation(#[from] InvitationError),
     #[error("the invitation is to another consortium than that of --consortium, so it may be forged")]
     ForeignInvitation,
+    #[error("this hub has answered the invitation already, and another request would have another code")]
+    InvitationAnswered,
     #[error("this consortium has no issuing service")]
     NoIssuingService,
     #[error("cannot join through `{address}`")]
@@ -185,6 +187,7 @@ impl NodeError {
             // The arguments or the configuration are wrong.
             Self::Config(_) | Self::ConsortiumId { .. } | Self::NoCommand => ExitCode::Usage,
             Self::Invitation(_) | Self::NoIssuingService | Self::CodeNotConfirmed => ExitCode::Usage,
+            Self::InvitationAnswered => ExitCode::Usage,
             Self::ForeignInvitation => ExitCode::Integrity,
             Self::RecoveryKeyKept(_) | Self::Desk { source: DeskError::Address, .. } => ExitCode::Usage,
             Self::Storage(
@@ -280,6 +283,10 @@ impl NodeError {
             Self::Join { source: DeskError::Rejected { status: 403, .. }, .. } => return None,
             Self::Join { .. } => "check [network] proxy and the firewall, and repeat the command; or add --out FILE",
             Self::NoIssuingService => "repeat the command with --consortium ID and --out FILE, and send that file",
+            Self::InvitationAnswered => {
+                "omit --endpoint, --jurisdiction and --replace-recovery-key to go on with that request; to change it, ask for a \
+                 new invitation"
+            }
             Self::ForeignInvitation => "call an officer, at a number that you knew before",
             Self::CodeNotConfirmed => {
                 "call an officer and repeat the command; if none knows your code, the invitation is forged: start again with an empty \

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use clap::Args;
 use cresset_api::{Output, files};
-use cresset_hub::lifecycle::enrol::EnrolError;
+use cresset_hub::lifecycle::enrol::{EnrolError, parse_country};
 use cresset_hub::lifecycle::renewal::desk_client::{DeskClient, DeskError};
 use cresset_hub::state::clock::system_clock;
 use cresset_protocol::limits::ENROLMENT_BYTES_MAX;
-use cresset_protocol::membership::enrolment::EnrolmentRequest;
+use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
 use cresset_protocol::membership::invitation::{Invitation, JoinMessage, JoinProgress};
 use cresset_protocol::membership::roster::Endpoint;
 use cresset_protocol::membership::spoken::format_code;
@@ -48,6 +48,10 @@ pub(crate) fn join_consortium(config: &Config, arguments: &JoinArguments, output
     }
 
     let request = load_or_create_request(config, &invitation, &arguments.options)?;
+    if arguments.consortium.is_some() {
+        enrol::mark_consortium_confirmed(config)?;
+    }
+
     let code = format_code(&domain::ENROLMENT.digest(&[&request.body]));
     if let Some(path) = &arguments.out {
         return write_request(&request, code, path, output);
@@ -56,22 +60,24 @@ pub(crate) fn join_consortium(config: &Config, arguments: &JoinArguments, output
     let address = terms.desk.as_ref().ok_or(NodeError::NoIssuingService)?.to_string();
     eprintln!("Your code: {code}\nRead it to each officer who calls about {}.", terms.domain);
     wait_for_admission(config, &address, &JoinMessage { invitation, request: request.to_bytes() })?;
-
-    // Anybody can write an invitation to a consortium of their own. The code covers the consortium id, so a real officer's
-    // program accepts it only if the invitation was real.
-    if arguments.consortium.is_none() && !ask_whether_code_is_confirmed() {
-        return Err(NodeError::CodeNotConfirmed);
-    }
     enrol::finish_enrolment(config, &EnrolFinishArguments { welcome: None, desk: Some(address) }, output)
 }
 
-/// A new request would have another code, so a repeated command takes the one that it saved for the same input.
+/// A new request would have another code, so a repeated command takes the one that it saved for this invitation.
 fn load_or_create_request(
     config: &Config,
     invitation: &Invitation,
     options: &RequestOptions,
 ) -> Result<EnrolmentRequest, NodeError> {
     let terms = &invitation.terms;
+    let name = HEXLOWER.encode(&invitation.digest());
+    let saved = config.hub.data_dir.join(format!("join-{name:.16}.request"));
+    if saved.exists() {
+        let bytes = files::read_file_or_stdin(&saved, ENROLMENT_BYTES_MAX)?;
+        let request = EnrolmentRequest::from_bytes(&bytes).map_err(EnrolError::from)?;
+        return if fits_options(&request, options) { Ok(request) } else { Err(NodeError::InvitationAnswered) };
+    }
+
     let mut options = options.clone();
     if options.endpoint.is_empty()
         && let Some(listen) = config.hub.network.listen.first()
@@ -79,16 +85,10 @@ fn load_or_create_request(
         options.endpoint.extend(format!("{}:{}", terms.domain, listen.port()).parse::<Endpoint>().ok());
     }
 
-    let input = codec::encode(&(invitation, &options.endpoint, &options.jurisdiction));
-    let name = HEXLOWER.encode(&domain::INVITATION.digest(&[&input]));
-    let saved = config.hub.data_dir.join(format!("join-{name:.16}.request"));
-    if saved.exists() && !options.replace_recovery_key {
-        let bytes = files::read_file_or_stdin(&saved, ENROLMENT_BYTES_MAX)?;
-        return Ok(EnrolmentRequest::from_bytes(&bytes).map_err(EnrolError::from)?);
-    }
-
     terms.check_age(system_clock()())?;
     init::create_data_dir(config, &terms.consortium)?;
+    files::write(&enrol::unconfirmed_marker_path(config), &[])?;
+
     let applicant = Applicant { country: terms.country, domain: terms.domain.clone(), evidence: invitation.evidence() };
     let created = enrol::create_request(config, applicant, &options)?;
     files::write(&saved, &created.request.to_bytes())?;
@@ -97,6 +97,15 @@ fn load_or_create_request(
         eprintln!("Take {} offline now, in two places; this hub does not need it.", options.recovery_key_out.display());
     }
     Ok(created.request)
+}
+
+/// Options that are omitted fit any request.
+fn fits_options(request: &EnrolmentRequest, options: &RequestOptions) -> bool {
+    let Ok(body) = codec::decode::<EnrolmentBody>(&request.body, ENROLMENT_BYTES_MAX) else { return false };
+    let jurisdiction = options.jurisdiction.as_deref().map_or(Ok(body.jurisdiction), parse_country);
+    !options.replace_recovery_key
+        && options.endpoint.iter().all(|endpoint| body.endpoints.contains(endpoint))
+        && jurisdiction.is_ok_and(|country| country == body.jurisdiction)
 }
 
 #[derive(Serialize)]
@@ -137,11 +146,4 @@ fn wait_for_admission(config: &Config, address: &str, message: &JoinMessage) -> 
         }
         std::thread::sleep(POLL_PERIOD);
     }
-}
-
-fn ask_whether_code_is_confirmed() -> bool {
-    eprint!("Call an officer, at a number that you knew before. Did their program accept your code? [y/N] ");
-    let mut answer = String::new();
-    let is_read = std::io::stdin().read_line(&mut answer).is_ok();
-    is_read && ["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str())
 }
