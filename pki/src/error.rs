@@ -90,8 +90,10 @@ pub(crate) enum PkiError {
     Invitation(#[from] InvitationError),
     #[error("`{0}` is neither a file nor a domain with an open invitation")]
     NoInvitation(String),
-    #[error("the code is mistyped; nothing was signed")]
-    MistypedCode(#[source] SpokenIdError),
+    #[error("an invited hub is admitted by its code, not by approvals")]
+    NeedsCode,
+    #[error("the code is mistyped, so nothing was signed: {0}")]
+    MistypedCode(String),
     #[error("the code belongs to no request that waits for you; nothing was signed")]
     OtherCode,
     #[error("{0} is needed")]
@@ -277,6 +279,7 @@ impl PkiError {
 
             // The command line, or a file that the user wrote, is wrong.
             Self::ConsortiumId(_)
+            | Self::NeedsCode
             | Self::MistypedCode(_)
             | Self::Seated(_)
             | Self::GroupExists(_)
@@ -344,10 +347,11 @@ impl PkiError {
 
             // Invitations.
             Self::NoInvitation(_) => "`cresset-pki status` lists what is open",
-            Self::MistypedCode(_) => "a code has 8 groups of 6 digits",
+            Self::NeedsCode => "run `cresset-pki continue`, and call the hub's operator",
+            Self::MistypedCode(_) => "correct --code, or omit it to be asked",
             Self::OtherCode => {
-                "if the operator read out all 8 groups, somebody else may have used the invitation: run `cresset-pki reject DOMAIN`, \
-                 and invite again"
+                "if `cresset-pki status` shows that the hub still waits, somebody else may have used the invitation: run \
+                 `cresset-pki reject DOMAIN`, and invite again"
             }
 
             // The working directory and its files.

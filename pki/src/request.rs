@@ -132,6 +132,7 @@ pub(crate) fn sign_decision(
 ) -> Result<(ApprovalBody, Approval)> {
     // Only an approval requires that the applicant could join. Any request can be rejected.
     if decision.verdict == ApprovalVerdict::Approve {
+        request.check_is_uninvited()?;
         request.check_can_join_roster(&*chain.settled()?)?;
     }
     sign_decision_on_digest(holder, chain, *request.digest(), decision)
@@ -212,8 +213,9 @@ fn sign_and_write_decision(
         ApprovalVerdict::Reject => "Next: give it to the other officers. One rejection stops the request.".to_owned(),
     });
 
+    let digest = request.invitation().is_none().then(|| HEXLOWER.encode(&body.request));
     let json = json!({
-        "role": body.role, "verdict": outcome, "request": HEXLOWER.encode(&body.request), "file": out,
+        "role": body.role, "verdict": outcome, "request": digest, "file": out,
         "vet_again": body.vet_again.map(|due| due.0),
     });
     Ok(CommandReport::new(lines, json))
@@ -321,6 +323,11 @@ impl Applicant {
         find_named_invitation(request.body())
     }
 
+    /// Approvals would spare the officers the call, and outlast a rejection of the invitation.
+    fn check_is_uninvited(&self) -> Result<()> {
+        if self.invitation().is_some() { Err(PkiError::NeedsCode) } else { Ok(()) }
+    }
+
     pub(crate) fn answers(&self, invitation: &SignedInvitation) -> bool {
         matches!(self, Self::Hub(request) if invitation.is_answered_by(request.body()))
     }
@@ -347,6 +354,7 @@ impl Applicant {
         body: &mut RosterBody,
         now: UnixSeconds,
     ) -> Result<()> {
+        self.check_is_uninvited()?;
         match self {
             Self::Hub(request) => body.hubs.push(request.approve(approvals, roster, now, &Verifier)?.to_hub_entry()),
             Self::Associate(request) => {
@@ -402,14 +410,20 @@ pub(crate) fn review_request_file(arguments: &ReviewArguments) -> Result<Command
     let JoinRequestReview { digest, mut lines, checks, is_fit } =
         review_request(&bytes, &roster, &EvidenceDocument::hash_files(&arguments.evidence)?)?;
 
-    lines.push(if is_fit {
-        "Next: ask the sender to read you the digest, by telephone for example; then `cresset-pki approve`.".to_owned()
-    } else {
-        "Next: ask for a new request, or `cresset-pki reject` with the reason.".to_owned()
+    // The digest of an invited hub's request begins with its code.
+    let is_invited = EnrolmentRequest::from_bytes(&bytes).is_ok_and(|request| {
+        codec::decode::<EnrolmentBody>(&request.body, ENROLMENT_BYTES_MAX)
+            .is_ok_and(|body| find_named_invitation(&body).is_some())
     });
+    let next = match (is_fit, is_invited) {
+        (true, true) => "`cresset-pki continue` with this file, which asks for the hub's code",
+        (true, false) => "ask the sender to read you the digest, by telephone for example; then `cresset-pki approve`",
+        (false, _) => "ask for a new request, or `cresset-pki reject` with the reason",
+    };
+    lines.push(format!("Next: {next}."));
 
     let json = json!({
-        "digest": HEXLOWER.encode(&digest),
+        "digest": (!is_invited).then(|| HEXLOWER.encode(&digest)),
         "roster_version": roster.version().0, "fit": is_fit,
         "checks": checks.iter().map(JoinRequestCheck::to_json).collect::<Vec<_>>(),
     });

@@ -15,7 +15,7 @@ use cresset_protocol::membership::enrolment::{EnrolmentBody, EnrolmentRequest};
 use cresset_protocol::membership::invitation::{InvitationError, JoinMessage, JoinProgress};
 use cresset_protocol::membership::packet::{Packet, PacketPart, PartKind};
 use cresset_protocol::membership::proposals::{PartDigest, ProposalMessage, pass_signing_bytes};
-use cresset_protocol::membership::renewal::RenewalRequest;
+use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{RosterBody, SignedRoster};
 
 use super::parts::OpenParts;
@@ -27,6 +27,8 @@ use crate::{clock, files};
 const MAILBOX_FILE: &str = "mailbox.packet";
 /// How often all parts are verified again, which drops the expired ones.
 const REVERIFY_SECONDS: u64 = 600;
+/// Each request for new keys rewrites the file under the lock, so a hub in a loop would delay everybody.
+const RENEWAL_INTERVAL_SECONDS_MIN: u64 = 60;
 
 pub(super) struct Mailbox {
     path: PathBuf,
@@ -41,6 +43,7 @@ struct State {
     verified: UnixSeconds,
     saved: BTreeSet<PartDigest>,
     last_calls: BTreeMap<HubId, UnixSeconds>,
+    last_renewals: BTreeMap<HubId, UnixSeconds>,
 }
 
 impl Mailbox {
@@ -52,7 +55,8 @@ impl Mailbox {
 
         let chain = rosters.refresh_and_get_chain();
         let parts = OpenParts::from_unverified(stored.parts(), &chain);
-        let state = State { saved: parts.digests(), parts, chain, verified: clock::now(), last_calls: BTreeMap::new() };
+        let (last_calls, last_renewals) = Default::default();
+        let state = State { saved: parts.digests(), parts, chain, verified: clock::now(), last_calls, last_renewals };
         Self { path, rosters, state: Mutex::new(state) }
     }
 
@@ -109,13 +113,26 @@ impl Mailbox {
 
     /// Takes a member's request for new keys, in place of its earlier one.
     pub(super) fn submit_renewal(&self, request: &[u8]) -> Result<()> {
-        self.merge_one(&mut self.lock_and_refresh(), PacketPart { kind: PartKind::RENEWAL, bytes: request.to_vec() })
+        let hub = self.authenticate_member(request)?.hub;
+        let part = PacketPart { kind: PartKind::RENEWAL, bytes: request.to_vec() };
+
+        let mut state = self.lock_and_refresh();
+        if state.saved.contains(&PartDigest::of(&part)) {
+            return Ok(());
+        }
+        let now = clock::now();
+        if state.last_renewals.get(&hub).is_some_and(|last| last.0.abs_diff(now.0) < RENEWAL_INTERVAL_SECONDS_MIN) {
+            return Err(refusal("it takes one request a minute from each hub"));
+        }
+
+        self.merge_one(&mut state, part)?;
+        state.last_renewals.insert(hub, now);
+        Ok(())
     }
 
     /// Notes when a member last signed, which officers need to judge a recovery request. A replay changes nothing.
     pub(super) fn check_in(&self, request: &[u8]) -> Result<()> {
-        let roster = self.rosters.refresh_and_get_chain().effective();
-        let body = RenewalRequest::from_bytes(request)?.authenticate(&roster, clock::now(), &Verifier)?;
+        let body = self.authenticate_member(request)?;
 
         let mut state = self.lock_and_refresh();
         let last = state.last_calls.entry(body.hub).or_insert(body.created);
@@ -129,6 +146,11 @@ impl Mailbox {
         let state = self.lock_and_refresh();
         let named = state.chain.effective().body().policy;
         Ok(named.and_then(|digest| state.parts.find_policy(&digest)).map_or_default(<[u8]>::to_vec))
+    }
+
+    fn authenticate_member(&self, request: &[u8]) -> Result<RenewalBody> {
+        let roster = self.rosters.refresh_and_get_chain().effective();
+        Ok(RenewalRequest::from_bytes(request)?.authenticate(&roster, clock::now(), &Verifier)?)
     }
 
     fn lock_and_refresh(&self) -> MutexGuard<'_, State> {
@@ -170,18 +192,24 @@ impl Mailbox {
         Err(refusal(reason.as_deref().unwrap_or("it has no new keys, or is no newer than the request that waits")))
     }
 
-    /// Adds signed rosters, unless they change to a policy bundle that is missing: that would stop releases at every hub.
+    /// Adds signed rosters, unless they change to a policy bundle that no hub could get: that would stop releases at every hub.
     fn import_rosters(&self, state: &mut State, rosters: &[SignedRoster], offered: &[PacketPart]) -> Result<()> {
         let Some(last) = rosters.last() else { return Ok(()) };
         let named = codec::decode::<RosterBody>(&last.body, ROSTER_BYTES_MAX)?.policy;
+        let roster = state.chain.effective();
         if let Some(digest) = named
-            && named != state.chain.effective().body().policy
-            && state.parts.find_policy(&digest).is_none()
-            && !offered.iter().any(|part| is_policy(part, &digest))
+            && named != roster.body().policy
         {
-            return Err(refusal(format!(
-                "the new roster waits for policy bundle {digest}: run `cresset-pki continue BUNDLE`"
-            )));
+            if state.parts.find_policy(&digest).is_none() && !offered.iter().any(|part| is_policy(part, &digest)) {
+                return Err(refusal(format!(
+                    "the new roster waits for policy bundle {digest}: run `cresset-pki continue BUNDLE`"
+                )));
+            }
+
+            // Hubs of release 0.5.0 fetch rosters here, but neither check in nor fetch bundles.
+            if state.last_calls.is_empty() && roster.active_hubs().next().is_some() {
+                return Err(refusal("no hub fetches policy bundles here: give the packet to `cresset roster import`"));
+            }
         }
 
         let outcome = self.rosters.verify_and_add_rosters(rosters);

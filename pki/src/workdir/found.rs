@@ -46,6 +46,13 @@ pub(crate) fn found_consortium(arguments: &FoundArguments) -> Result<CommandRepo
         hand_out_founding(holder, &public, &consortium)?;
     }
 
+    if keys.has_pin_file() {
+        eprintln!(
+            "warning: all tokens have the same PIN, and each {HOLDER_FILE} names its file on this machine. Each holder must \
+             change the PIN, and set `source = \"prompt\"` or their own file there."
+        );
+    }
+
     let out = files::quote_path(&arguments.out);
     Ok(report.with_line(format!("Give each key holder their token and their directory from {out}, and keep no copy.")))
 }

@@ -76,6 +76,10 @@ impl KeyStoreArguments {
         }
         Ok(keys)
     }
+
+    pub(super) fn has_pin_file(&self) -> bool {
+        self.module.is_some() && self.new.pin_file.is_some()
+    }
 }
 
 /// Runs `cresset-pki init`, which sets up the current directory for one key holder of a consortium: an officer, who

@@ -10,13 +10,15 @@ use cresset_protocol::ids::{HubId, PolicyDigest, RosterDigest, SECONDS_PER_DAY, 
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::digest::roster_digest;
 use cresset_protocol::membership::extensions::{Approvers, RosterExtensions};
+use cresset_protocol::membership::packet::Packet;
 use cresset_protocol::membership::recovery::is_takeover;
 use cresset_protocol::membership::root_key::HandoverFile;
 use cresset_protocol::membership::roster::{HubEntry, Officer, RosterBody};
 use data_encoding::HEXLOWER;
 
+use super::inbox::Inbox;
 use super::pending::{PendingJoinRequest, PendingRosterProposal};
-use super::state::ConsortiumState;
+use super::state::{ConsortiumState, MergedInput};
 use super::tasks::format_quorum_progress;
 use super::{Workdir, codes};
 use crate::error::{PkiError, Result};
@@ -32,7 +34,9 @@ pub(super) struct OfficerSteps<'a> {
     pub(super) state: &'a mut ConsortiumState,
     pub(super) done: &'a mut Vec<String>,
     /// What was wrong with the input.
-    pub(super) warnings: &'a [String],
+    pub(super) warnings: &'a mut Vec<String>,
+    /// The other files that the command names.
+    pub(super) files: &'a [PathBuf],
     /// Files in which hubs state that they leave.
     pub(super) departures: &'a [PathBuf],
 }
@@ -51,7 +55,29 @@ impl OfficerSteps<'_> {
         self.write_open_request_files()?;
         self.review_and_approve_requests(evidence)?;
         codes::confirm_invited_requests(self.state, &self.workdir.role, evidence, codes, self.done)?;
+        self.fetch_again_after_calls()?;
         self.draft_if_needed_and_sign(history_days)
+    }
+
+    /// A call takes minutes. If a colleague has signed meanwhile, a draft from the earlier state would be a rival.
+    fn fetch_again_after_calls(&mut self) -> Result<()> {
+        let confirmed = self.state.pending.requests.iter().filter(|request| request.is_code_confirmed);
+        let confirmed: BTreeSet<_> = confirmed.map(|request| *request.applicant.digest()).collect();
+        if confirmed.is_empty() {
+            return Ok(());
+        }
+
+        let mut contact = self.workdir.exchange_with_service(&Packet::default())?;
+        contact.warnings.retain(|warning| !self.warnings.contains(warning));
+        self.warnings.append(&mut contact.warnings);
+
+        let input = MergedInput::verify_and_merge_inbox(self.workdir, Inbox::read(self.workdir, self.files)?, None)?;
+        let Some(state) = input.state else { return Ok(()) };
+        *self.state = state;
+        for request in &mut self.state.pending.requests {
+            request.is_code_confirmed = confirmed.contains(request.applicant.digest()) && request.rejection().is_none();
+        }
+        Ok(())
     }
 
     fn is_in_office(&self) -> Result<bool> {

@@ -483,10 +483,10 @@ impl PendingJoinRequest {
         self.decisions.iter().map(|(body, _)| body).find(|body| body.verdict == ApprovalVerdict::Reject)
     }
 
-    /// Whether nobody has rejected, and either a quorum has approved or this officer has confirmed the code.
+    /// Whether nobody has rejected, and this officer has confirmed the code, or a quorum has approved an uninvited request.
     pub(super) fn is_approved(&self, roster: &VerifiedRoster) -> bool {
-        self.rejection().is_none()
-            && (self.is_code_confirmed || self.approver_roles().len() >= roster.body().quorum as usize)
+        let has_quorum = self.invited_by.is_none() && self.approver_roles().len() >= roster.body().quorum as usize;
+        self.rejection().is_none() && (self.is_code_confirmed || has_quorum)
     }
 
     /// Adds the applicant to a body, after the same checks as `roster next` makes.

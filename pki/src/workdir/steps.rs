@@ -7,7 +7,7 @@ use clap::Args;
 use cresset_crypto::Verifier;
 use cresset_protocol::membership::VerifiedRoster;
 use cresset_protocol::membership::recovery::is_takeover;
-use cresset_protocol::membership::roster::SignedRoster;
+use cresset_protocol::membership::roster::{HubEntry, SignedRoster};
 
 use super::officer_steps::OfficerSteps;
 use super::state::{ConsortiumState, MergedInput};
@@ -15,10 +15,14 @@ use super::tasks::{ANY_HUB, StepOutcome, TaskOverview};
 use super::{HOLDER_FILE, Workdir, authority_steps};
 use crate::ceremony::{self, FoundingParts, ISSUING, ROOT};
 use crate::error::{PkiError, Result};
+use crate::fetched::Fetched;
 use crate::keyholder::{self, Keyholder};
 use crate::report::CommandReport;
 use crate::request::EvidenceDocument;
 use crate::{clock, files, roster};
+
+/// Hubs check in every minute. Those of release 0.5.0 never do, and ask for rosters only daily.
+const CHECK_IN_AGE_SECONDS_MAX: u64 = 300;
 
 #[derive(Args)]
 pub(crate) struct ContinueArguments {
@@ -76,7 +80,8 @@ pub(crate) fn run_pending_steps(workdir: &Workdir, arguments: &ContinueArguments
             holder: &holder,
             state: &mut state,
             done: &mut outcome.done,
-            warnings: &outcome.warnings,
+            warnings: &mut outcome.warnings,
+            files: &files,
             departures: &departures,
         };
         officer.approve_and_sign_if_officer(&evidence, &arguments.code, arguments.history_days)?;
@@ -198,22 +203,17 @@ fn adopt_roster_with_quorum(
     let signatures = proposal.signatures.values().cloned().collect();
     state.chain.accept(&SignedRoster::new(proposal.bytes.clone(), signatures), clock::now(), &Verifier)?;
     super::save_chain(&state.chain)?;
-    outcome.done.push(format!("Version {} is valid.", proposal.body.version));
 
     // What is still open depends on the roster, so verify the input again.
     let state = MergedInput::load(workdir)?.state.unwrap_or(state);
-    add_new_roster_recipients(workdir, &previous, &state, outcome);
+    report_new_roster(workdir, &previous, &state, outcome);
     Ok(state)
 }
 
-/// Lists who must be given the packet with the roster that follows `previous`.
-fn add_new_roster_recipients(
-    workdir: &Workdir,
-    previous: &VerifiedRoster,
-    state: &ConsortiumState,
-    outcome: &mut StepOutcome,
-) {
+/// Reports the roster that follows `previous`, and lists who must be given the packet with it.
+fn report_new_roster(workdir: &Workdir, previous: &VerifiedRoster, state: &ConsortiumState, outcome: &mut StepOutcome) {
     let roster = state.roster();
+    outcome.done.push(format!("Version {} is valid.", roster.version()));
     let has_hubs = previous.active_hubs().next().is_some();
 
     // Running hubs give each roster to the issuing service. Otherwise the issuing CA depends on the packet.
@@ -234,6 +234,16 @@ fn add_new_roster_recipients(
 /// Posts the holder's packet, and returns whether the other officers can do without the file.
 fn post_packet(workdir: &Workdir, state: &ConsortiumState, outcome: &mut StepOutcome) -> Result<bool> {
     let contact = workdir.post_packet(state)?;
+
+    // If officers sign at the same time, the quorum first comes together at the service.
+    let previous = state.roster();
+    let newer = MergedInput::load(workdir)?.state.filter(|newer| newer.roster().version() > previous.version());
+    if let Some(newer) = &newer {
+        newer.save(workdir)?;
+        report_new_roster(workdir, &previous, newer, outcome);
+    }
+    let state = newer.as_ref().unwrap_or(state);
+
     if !contact.is_accepted() {
         let new: Vec<_> = contact.warnings.into_iter().filter(|warning| !outcome.warnings.contains(warning)).collect();
         outcome.warnings.extend(new);
@@ -243,6 +253,7 @@ fn post_packet(workdir: &Workdir, state: &ConsortiumState, outcome: &mut StepOut
     let roster = state.roster();
     outcome.remove_packet_recipient(ISSUING);
     if state.chain.before(&roster).is_some_and(|previous| can_reach_hubs_through_service(previous, &roster))
+        && has_recent_check_in()
         && outcome.remove_packet_recipient(ANY_HUB)
     {
         outcome.done.push("The hubs fetch it from the issuing service within a minute.".to_owned());
@@ -252,10 +263,22 @@ fn post_packet(workdir: &Workdir, state: &ConsortiumState, outcome: &mut StepOut
     Ok(state.pending.offers.is_empty() || !state.pending.proposals.is_empty())
 }
 
-/// The service could withhold a version that shuts somebody out, and hubs do not know a new service's address yet.
+/// The service could withhold a version that shuts out somebody or a stolen key, and hubs do not know a new service's address yet.
 fn can_reach_hubs_through_service(previous: &VerifiedRoster, roster: &VerifiedRoster) -> bool {
-    let keeps_hubs = previous
-        .active_hubs()
-        .all(|old| roster.is_active(&old.id) && roster.hub(&old.id).is_some_and(|new| !is_takeover(old, new)));
-    keeps_hubs && previous.extensions().desk() == roster.extensions().desk()
+    let keeps_hubs = previous.active_hubs().all(|old| {
+        let keeps_keys = |new: &HubEntry| !is_takeover(old, new) && old.authentication_key == new.authentication_key;
+        roster.is_active(&old.id) && roster.hub(&old.id).is_some_and(keeps_keys)
+    });
+
+    let (old, new) = (previous.body(), roster.body());
+    keeps_hubs
+        && old.officers.iter().all(|officer| new.officers.contains(officer))
+        && old.associates.iter().all(|associate| new.associates.contains(associate))
+        && old.root_certificate == new.root_certificate
+        && previous.extensions().desk() == roster.extensions().desk()
+}
+
+fn has_recent_check_in() -> bool {
+    let last_calls = Fetched::load().map_or_default(|fetched| fetched.last_calls);
+    last_calls.iter().any(|(_, time)| time.0.abs_diff(clock::now().0) < CHECK_IN_AGE_SECONDS_MAX)
 }

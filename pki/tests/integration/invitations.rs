@@ -46,11 +46,50 @@ fn the_code_is_never_shown_and_a_misheard_group_is_asked_again() {
     connected.join(&invited).unwrap();
 
     let (first, second) = (&invited.code[..6], &invited.code[7..13]);
-    let shown = connected.run(2, "continue", &format!("{second}-{first}\n{}\nyes\n", invited.code), 0);
+    let seven_groups = &invited.code[..48];
+    assert!(connected.run(2, &format!("continue --code {seven_groups}"), "", 2).contains("mistyped"));
+
+    let slips = format!("{second}-{first}\n{seven_groups}\nO{}", &invited.code[1..]);
+    let shown = connected.run(2, "continue", &format!("{slips}\n{}\nyes\n", invited.code), 0);
+    assert_eq!(shown.matches("a code has 8 groups").count(), 2, "{shown}");
     assert!(shown.contains("of the digits is wrong") && shown.contains("Signed version 1"), "{shown}");
 
     let digest = data_encoding::HEXLOWER.encode(&invited.hub.body.digest()[..8]);
     assert!(!shown.contains(&digest) && !shown.contains(&invited.code[..13].replace('-', " ")), "{shown}");
+}
+
+#[test]
+fn officers_who_call_at_the_same_time_sign_the_same_proposal() {
+    let connected = Connected::found();
+    let invited = connected.answer(&connected.invite(1, "AT"), "AT");
+    connected.join(&invited).unwrap();
+
+    let with_code = format!("continue --code {}", invited.code);
+    let colleague = || drop(connected.run(1, &with_code, "yes\n", 0));
+    let shown = connected.run_with_pause(2, "continue", "its code:", colleague, &format!("{}\nyes\n", invited.code));
+    assert!(shown.contains("Version 1 is valid") && !shown.contains("you are the author"), "{shown}");
+
+    assert!(connected.run(3, &with_code, "", 0).contains("No code was needed"));
+}
+
+#[test]
+fn approvals_do_not_replace_the_code() {
+    let connected = Connected::found();
+    let invited = connected.answer(&connected.invite(1, "AT"), "AT");
+    connected.join(&invited).unwrap();
+    fs::write(connected.consortium.path("request"), &invited.message.request).unwrap();
+    assert!(connected.run(1, "approve ../request", "", 2).contains("admitted by its code"));
+    assert!(connected.json(1, "review ../request")["digest"].is_null());
+
+    for role in ["officer-1", "officer-2"] {
+        let approval = connected.consortium.approval(&invited.hub.body, role, |_| {});
+        fs::write(connected.consortium.path(&format!("{role}.approval")), approval.to_bytes()).unwrap();
+    }
+    let next = "roster next --request ../request --approval ../officer-1.approval --approval ../officer-2.approval";
+    assert!(connected.run(1, next, "", 2).contains("admitted by its code"));
+
+    let shown = connected.run(1, "continue ../officer-1.approval ../officer-2.approval", "yes\nyes\n", 0);
+    assert!(!shown.contains("Sign version"), "{shown}");
 }
 
 #[test]

@@ -203,26 +203,35 @@ fn a_roster_waits_for_its_policy_bundle_which_hubs_then_fetch() {
     assert_eq!(connected.version(), 1);
 
     let bundle = read_part(&connected, PartKind::POLICY, "bundle");
-    assert_eq!(post(&connected, vec![bundle.clone()]).refusals, [""; 0]);
+    assert!(post(&connected, vec![bundle.clone()]).refusals[0].contains("no hub fetches policy bundles"));
+    assert_eq!(connected.version(), 1);
+
+    connected.check_in(&hub);
+    assert_eq!(fetch(&connected).refusals, [""; 0]);
     assert_eq!(connected.version(), 2);
     assert_eq!(connected.service.ask("POST", "/v1/policy", &renewal(&hub, now()).to_bytes()), (200, bundle.bytes));
 }
 
 #[test]
 fn a_dishonest_hub_can_post_its_own_renewal_but_hide_no_proposal() {
-    let connected = Connected::found();
+    let mut connected = Connected::found();
     let hub = connected.admit("AT");
     connected.run(1, "roster next --remove AT", "", 0);
     connected.run(1, "continue", "yes\n", 0);
     let before: Packet = fetch(&connected).parts.into_iter().collect();
 
-    let submit = |request: &[u8]| connected.service.ask("POST", "/v1/renewal", request).0;
     let older = request_new_tls_key(&hub, "older", now());
     let newer = request_new_tls_key(&hub, "newer", UnixSeconds(now().0 + 1));
-    assert_eq!(
-        [&older, &newer, &older, &renewal(&hub, now()).to_bytes()].map(|request| submit(request)),
-        [200, 200, 403, 403]
-    );
+    let plain = renewal(&hub, now()).to_bytes();
+
+    // A restart ends the minute for which a hub must wait after each new request.
+    for round in [[(&older, 200), (&older, 200), (&newer, 403)], [(&plain, 403), (&newer, 200), (&newer, 200)]] {
+        for (request, status) in round {
+            assert_eq!(connected.service.ask("POST", "/v1/renewal", request).0, status);
+        }
+        connected.restart_service();
+    }
+    assert_eq!(connected.service.ask("POST", "/v1/renewal", &older).0, 403);
 
     let mut expected = before;
     expected.insert(PartKind::RENEWAL, newer);
@@ -232,6 +241,39 @@ fn a_dishonest_hub_can_post_its_own_renewal_but_hide_no_proposal() {
     assert!(connected.run(2, "continue", "yes\n", 0).contains("cresset roster import PACKET"));
     let saved = fs::read(connected.consortium.path("issuing/roster.cbor")).unwrap();
     assert_eq!(RosterFile::from_bytes(&saved).unwrap().rosters.len(), 3);
+}
+
+#[test]
+fn a_version_goes_by_file_unless_a_hub_checks_in_and_nobody_is_shut_out() {
+    let connected = Connected::found();
+    let hub = connected.admit("AT");
+    let needs_import = |options: &str| {
+        connected.run(1, &format!("roster next {options}"), "", 0);
+        connected.run(1, "continue", "yes\n", 0);
+        let shown = connected.run(2, "continue", "yes\n", 0);
+        assert_ne!(shown.contains("roster import"), shown.contains("within a minute"), "{shown}");
+        shown.contains("roster import")
+    };
+    assert!(needs_import("--renew"));
+
+    connected.check_in(&hub);
+    assert!(!needs_import("--renew"));
+    assert!(needs_import("--remove-officer officer-3"));
+}
+
+#[test]
+fn the_last_of_two_simultaneous_signers_is_told_to_hand_on_a_removal() {
+    let connected = Connected::found();
+    connected.check_in(&connected.admit("AT"));
+    draft(&connected, "--remove AT");
+
+    let colleague = || drop(connected.run(1, "continue ../draft", "yes\n", 0));
+    let shown = connected.run_with_pause(2, "continue ../draft", "[y/N]", colleague, "yes\n");
+    assert!(shown.contains("Version 2 is valid") && shown.contains("cresset roster import PACKET"), "{shown}");
+
+    let packet = fs::read(connected.consortium.path("officer-2/exchange/officer-2.packet")).unwrap();
+    let rosters = RosterFile::from_bytes(Packet::from_bytes(&packet).unwrap().rosters().unwrap()).unwrap().rosters;
+    assert_eq!(rosters.len(), 3);
 }
 
 #[test]

@@ -57,6 +57,37 @@ impl Connected {
         stderr + &stdout
     }
 
+    /// Like `run`, but leaves the first question that contains `question` open until `meanwhile` has returned.
+    pub(crate) fn run_with_pause(
+        &self,
+        number: u8,
+        arguments: &str,
+        question: &str,
+        meanwhile: impl FnOnce(),
+        answers: &str,
+    ) -> String {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cresset-pki"));
+        command.current_dir(self.consortium.path(&format!("officer-{number}"))).args(arguments.split_whitespace());
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+
+        let mut shown = Vec::new();
+        while !shown.ends_with(question.as_bytes()) {
+            let read = child.stderr.as_mut().unwrap().take(1).read_to_end(&mut shown).unwrap();
+            assert_eq!(read, 1, "{}", String::from_utf8_lossy(&shown));
+        }
+        meanwhile();
+        child.stdin.take().unwrap().write_all(answers.as_bytes()).unwrap();
+
+        let output = child.wait_with_output().unwrap();
+        let shown = String::from_utf8([shown, output.stderr, output.stdout].concat()).unwrap();
+        assert!(output.status.success(), "{shown}");
+        shown
+    }
+
+    pub(crate) fn check_in(&self, hub: &Hub) {
+        assert_eq!(self.service.ask("POST", "/v1/check-in", &renewal(hub, now()).to_bytes()).0, 200);
+    }
+
     pub(crate) fn json(&self, number: u8, arguments: &str) -> Value {
         let (stdout, _) = self.consortium.run_as(&format!("officer-{number}"), &format!("--json {arguments}"), "", 0);
         serde_json::from_str(&stdout).unwrap()
