@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cresset_audit::verdict::Verdict;
 use cresset_crypto::EncryptionKeyPair;
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::AUDIT_ARCHIVES_PER_HOUR_MAX;
 use cresset_protocol::log::audit_fetch::AuditRefusal;
 use cresset_protocol::log::bundle_signature::Period;
@@ -28,6 +29,9 @@ use crate::keyholder::{self, Keyholder};
 use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
 use crate::{clock, files};
+
+/// A running hub writes every ten minutes, so an older end of its records does not shorten the audited period.
+const LAG_SECONDS_MAX: u64 = 30 * 60;
 
 #[derive(Args)]
 pub(crate) struct FetchArguments {
@@ -65,7 +69,7 @@ pub(crate) fn fetch_from_all_hubs(arguments: &FetchArguments) -> Result<CommandR
         outcomes.extend(fetched);
 
         if records.roster().version() <= roster.version() {
-            return Ok(build_report(&outcomes, &arguments.directory));
+            return Ok(build_report(&outcomes, records.find_listing_time(&key), &arguments.directory));
         }
     }
 }
@@ -86,7 +90,11 @@ async fn fetch_from_hub(records: &RecordsDirectory, hub: &HubEntry, key: &Encryp
     Err(AuditRefusal::Busy.into())
 }
 
-fn build_report(outcomes: &BTreeMap<String, HubOutcome>, directory: &Path) -> CommandReport {
+fn build_report(
+    outcomes: &BTreeMap<String, HubOutcome>,
+    listed: Option<UnixSeconds>,
+    directory: &Path,
+) -> CommandReport {
     let mut lines = Vec::new();
     let mut hubs = Vec::new();
     for (domain, outcome) in outcomes {
@@ -104,10 +112,10 @@ fn build_report(outcomes: &BTreeMap<String, HubOutcome>, directory: &Path) -> Co
         }
     }
 
-    // The period that all hubs advise. It has no end until they have confirmed something within it.
-    let periods: Vec<Period> = outcomes.values().flatten().map(|(_, period)| *period).collect();
-    let since = periods.iter().filter_map(|period| period.since).max();
-    let until = periods.iter().filter_map(|period| period.until).min().filter(|until| since <= Some(*until));
+    let periods = Vec::from_iter(
+        outcomes.iter().filter_map(|(domain, outcome)| Some((domain.as_str(), outcome.as_ref().ok()?.1))),
+    );
+    let Period { since, until } = choose_period(&periods, listed, clock::now(), &mut lines);
     if !periods.is_empty() {
         let options = [("since", since), ("until", until)]
             .map(|(option, time)| time.map_or_default(|time| format!(" --{option} {}", clock::format_time(time))));
@@ -121,4 +129,50 @@ fn build_report(outcomes: &BTreeMap<String, HubOutcome>, directory: &Path) -> Co
     let code = if periods.len() == outcomes.len() { 0 } else { Verdict::Incomplete.exit_code() };
     let json = json!({ "hubs": hubs, "since": since.map(|time| time.0), "until": until.map(|time| time.0) });
     CommandReport::new(lines, json).with_exit_code(code)
+}
+
+/// The period to audit. The audited hubs' advice cannot move its start past `listed`, and `lines` name who ends it.
+fn choose_period(
+    advice: &[(&str, Period)],
+    listed: Option<UnixSeconds>,
+    now: UnixSeconds,
+    lines: &mut Vec<String>,
+) -> Period {
+    let since = advice.iter().filter_map(|(_, period)| period.since).max().min(listed);
+    let earliest_end = Some(UnixSeconds(now.0.saturating_sub(LAG_SECONDS_MAX))).max(since);
+
+    let mut ends = Vec::new();
+    for (domain, period) in advice {
+        match period.until {
+            Some(until) if period.until >= earliest_end => ends.push((until, domain)),
+            _ => lines.push(format!(
+                "{domain}: its latest records are not confirmed; fetch again later, or ask its operator"
+            )),
+        }
+    }
+
+    let Some((until, domain)) = ends.into_iter().min() else { return Period { since, until: None } };
+    lines.push(format!(
+        "The period ends {} s ago, with the confirmed records of {domain}.",
+        now.0.saturating_sub(until.0)
+    ));
+    Period { since, until: Some(until) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_hub_shrinks_the_period_unnoticed() {
+        let period = |since, until| Period { since: Some(UnixSeconds(since)), until: Some(UnixSeconds(until)) };
+        let advice = [("late", period(8_000, 9_990)), ("lagging", period(100, 200)), ("last", period(100, 9_900))];
+
+        let mut lines = Vec::new();
+        let chosen = choose_period(&advice, Some(UnixSeconds(100)), UnixSeconds(10_000), &mut lines);
+        assert_eq!(chosen, period(100, 9_900));
+
+        let text = lines.concat();
+        assert!(text.starts_with("lagging: ") && text.ends_with("100 s ago, with the confirmed records of last."));
+    }
 }

@@ -9,11 +9,13 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cresset_crypto::Verifier;
+use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_protocol::codec;
+use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::limits::{AUDIT_MESSAGE_BYTES_MAX, ROSTER_FRAME_BYTES_MAX};
 use cresset_protocol::log::audit_fetch::{ExportPosition, POSITION_PATH};
-use cresset_protocol::membership::roster::{HubEntry, SignedRoster};
+use cresset_protocol::membership::associate::Associate;
+use cresset_protocol::membership::roster::{AssociateRole, HubEntry, SignedRoster};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 
 use super::exchange::FetchError;
@@ -53,6 +55,18 @@ impl RecordsDirectory {
 
     pub(super) fn roster(&self) -> Arc<VerifiedRoster> {
         self.chain.borrow().effective()
+    }
+
+    /// Since when the verified rosters have listed `key` as an auditor's without a break.
+    pub(super) fn find_listing_time(&self, key: &EncryptionKeyPair) -> Option<UnixSeconds> {
+        let is_auditor =
+            |listed: &Associate| listed.role == AssociateRole::Auditor && listed.encryption == *key.public();
+        let mut since = None;
+        for roster in self.chain.borrow().iter() {
+            let body = roster.body();
+            since = body.associates.iter().any(is_auditor).then(|| since.unwrap_or(body.issued));
+        }
+        since
     }
 
     /// Begins the first archive that the hub's series lacks.
