@@ -34,13 +34,17 @@ struct ArchiveOrder {
     size: u64,
     created: UnixSeconds,
     digest: [u8; 32],
+    log: Option<LogId>,
 }
 
 /// Opens all archives, and returns one bundle for each exporting hub.
+///
+/// A hub whose archives do not join is added to `left_out` with its own log, unless no other hub remains.
 pub(crate) fn join_archives<'s>(
     paths: &[PathBuf],
     check: FileCheck,
     observer: Option<ProgressObserver<'_>>,
+    left_out: &mut Vec<(LogId, BundleReadError)>,
 ) -> Result<Vec<Bundle<'s>>, BundleReadError> {
     let progress = StageProgress::new(observer, ReplayStage::Files, 2 * paths.len() as u64);
 
@@ -56,13 +60,35 @@ pub(crate) fn join_archives<'s>(
         progress.advance(1);
     }
 
-    let mut by_hub = BTreeMap::<_, JoinedFiles>::new();
+    let mut by_hub = BTreeMap::<_, (Option<LogId>, Vec<BundlePart>)>::new();
     for (order, path) in ordered {
-        let files = by_hub.entry((order.consortium, order.domain)).or_default();
-        files.add_archive(BundlePart { path: path.as_path().into(), digest: order.digest })?;
-        progress.advance(1);
+        let (log, parts) = by_hub.entry((order.consortium, order.domain)).or_default();
+        *log = order.log;
+        parts.push(BundlePart { path: path.as_path().into(), digest: order.digest });
     }
-    by_hub.into_iter().map(|((consortium, _), files)| files.into_bundle(consortium)).collect()
+
+    let mut bundles = Vec::new();
+    let mut faults = Vec::new();
+    for ((consortium, _), (log, parts)) in by_hub {
+        let mut files = JoinedFiles::default();
+        let added = parts.into_iter().try_for_each(|part| {
+            progress.advance(1);
+            files.add_archive(part)
+        });
+        match (added.and_then(|()| files.into_bundle(consortium)), log) {
+            (Ok(bundle), _) => bundles.push(bundle),
+            (Err(fault), Some(log)) if !fault.is_unreadable() => faults.push((log, fault)),
+            (Err(fault), _) => return Err(fault),
+        }
+    }
+
+    if bundles.is_empty()
+        && let Some((_, fault)) = faults.pop()
+    {
+        return Err(fault);
+    }
+    left_out.extend(faults);
+    Ok(bundles)
 }
 
 /// Verifies an archive against its manifest. Returns its place, and whether it has a signature.
@@ -80,6 +106,7 @@ fn verify_archive(path: &Path, check: FileCheck) -> Result<(ArchiveOrder, bool),
         size: own.map_or(0, |own| own.size.0),
         created: manifest.created,
         digest: bundle.digest(),
+        log: own.map(|own| own.log),
     };
     Ok((order, bundle.signature().is_some()))
 }

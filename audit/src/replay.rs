@@ -109,7 +109,15 @@ impl<'s> OpenedBundles<'s> {
         partners.sort_by_key(|bundle| bundle.manifest().consortium);
 
         let consortium = determine_consortium(request, &own, &mut findings);
-        Ok(Self { own, partners, consortium: consortium.filter(|_| findings.worst_of_bundles().is_none()), findings })
+        let consortium = consortium.filter(|_| findings.worst_of_bundles().is_none());
+
+        // A hub whose archives were left out counts, unless the audit is only about named hubs.
+        if let Some(verdict) = findings.worst_of_logs()
+            && (request.hubs.is_empty() || !partners.is_empty())
+        {
+            findings.worsen_overall_verdict(verdict);
+        }
+        Ok(Self { own, partners, consortium, findings })
     }
 
     fn replay(&self, request: &ReplayRequest<'_>, options: &ReplayOptions<'_>) -> ReplayOutput {
@@ -367,10 +375,11 @@ pub(crate) fn open_bundles<'s>(
 ) -> Result<Vec<Bundle<'s>>, UnreadableBundle> {
     let mut bundles = Vec::new();
     let mut faults = BTreeSet::new();
+    let mut left_out = Vec::new();
     for (position, source) in (first..).zip(sources) {
         let opened = match source.archives() {
             [] => Bundle::open_with_progress(*source, check, options.observer).map(|bundle| vec![bundle]),
-            archives => directory::join_archives(archives, check, options.observer),
+            archives => directory::join_archives(archives, check, options.observer, &mut left_out),
         };
         match opened {
             Ok(opened) => bundles.extend(opened),
@@ -384,6 +393,11 @@ pub(crate) fn open_bundles<'s>(
     // The errors are sorted, so that the result does not depend on the order of the arguments.
     for (verdict, message, remedy) in faults {
         findings.of_bundle(verdict, format!("{message}; nothing was replayed: {remedy}"));
+    }
+    left_out.sort_by_key(|(log, fault)| (*log, format_error(fault)));
+    for (log, fault) in left_out {
+        let message = format!("{}; this hub's archives were left out: {}", format_error(&fault), fault.remedy());
+        findings.of_log(fault.verdict(), &log, message);
     }
 
     // Keep one copy of each bundle: the signed one, which sorts first. A damaged copy stays, so that it is noticed.

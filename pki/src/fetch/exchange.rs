@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
+use cresset_audit::bundle::BundleReadError;
 use cresset_crypto::{EncryptionKeyPair, encryption_key_id, hpke_open};
 use cresset_protocol::codec;
 use cresset_protocol::ids::ConsortiumId;
@@ -137,6 +138,8 @@ pub(super) enum FetchError {
     Malformed,
     #[error("it sent an archive that is not its own; tell the officers")]
     ForeignArchive,
+    #[error("it sent a damaged archive; fetch again, or tell the officers")]
+    Damaged(#[from] BundleReadError),
     #[error("cannot write its archive")]
     Write(#[source] io::Error),
     #[error(transparent)]

@@ -9,6 +9,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cresset_audit::bundle::{Bundle, BundleReadError};
+use cresset_audit::source::TarBundle;
 use cresset_crypto::{EncryptionKeyPair, Verifier};
 use cresset_protocol::codec;
 use cresset_protocol::ids::UnixSeconds;
@@ -87,6 +89,9 @@ impl RecordsDirectory {
 
     /// Puts a received archive into its place, and returns the number of new entries of the hub's own log.
     pub(super) fn finish_archive(&self, hub: &HubEntry, archive: &PartialArchive) -> Result<u64, FetchError> {
+        // A damaged archive in the directory would stop the replay of every hub.
+        Bundle::open(&TarBundle::open(&archive.partial).map_err(BundleReadError::from)?)?;
+
         let bundle = AuditBundle::open(&archive.partial, &self.roster().consortium())?;
         let position = read_position(&bundle)?;
 

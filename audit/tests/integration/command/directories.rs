@@ -112,3 +112,15 @@ fn a_fault_in_any_archive_fails_the_directory() {
     months.write("in/bad", &increment(&months, 2));
     months.run("replay in").expect(40, &["another history of hub.lu.example/prov/1", "`bad.tar`"]);
 }
+
+#[test]
+fn a_gap_in_the_archives_of_one_hub_leaves_the_others_audited() {
+    let months = export_series();
+    std::fs::remove_file(months.path(&format!("{}.tar", scheduled(1)))).unwrap();
+    months.write("in/ee", &months.traffic.export(EE));
+
+    let result = months.run("replay in --json").expect(12, &["archives were left out"]).json();
+    assert_eq!(result["bundles"].as_array().unwrap().len(), 1);
+    months.run("replay in --hub EE").expect(0, &[]);
+    months.run("replay in --hub AT").expect(12, &[]);
+}
