@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cresset_gateway::HubFeature;
 use cresset_hub::error::ServiceError;
+use cresset_hub::log::halt::ReleaseHaltReason;
 use cresset_network::AuditHandler;
 use cresset_protocol::codec;
 use cresset_protocol::ids::{LeafIndex, UnixSeconds};
@@ -49,6 +50,23 @@ impl FetchedExport {
     /// Creates the feature, without starting it.
     pub fn new(service: AuditExportService, config: AuditorsConfig, data_dir: &Path) -> Self {
         Self { service, config, spool: data_dir.join(SPOOL_DIRECTORY), bytes_max: AUDIT_ARCHIVE_BYTES_MAX }
+    }
+
+    /// The stop is an operator's only quick answer to a stolen key. A doubtful roster may list a former auditor, and so
+    /// may that of a former member. A suspended hub is still audited.
+    fn may_serve(&self) -> bool {
+        let lifecycle = &self.service.lifecycle;
+        let log = &lifecycle.log;
+        let is_halted = matches!(
+            log.check_release_allowed(),
+            Err(ReleaseHaltReason::Stopped(_) | ReleaseHaltReason::SwitchUnconfirmed)
+        );
+        let is_member = log.membership.snapshot().roster.hub(&lifecycle.me).is_some_and(|hub| hub.status.in_standing());
+
+        is_member
+            && !is_halted
+            && !log.is_restore_unconfirmed()
+            && lifecycle.publisher.first_contact().require_confirmed_roster(log.now()).is_ok()
     }
 
     /// `None` if even the smallest archive is too large.
@@ -131,9 +149,8 @@ impl AuditHandler for FetchedExport {
         address: &str,
         position: &ExportPosition,
     ) -> Result<(ArchiveHead, File), AuditRefusal> {
-        // The stop is an operator's only quick answer to a stolen key. A restored roster may list a former auditor.
         let log = &self.service.lifecycle.log;
-        if log.membership.snapshot().stopped.is_some() || log.is_restore_unconfirmed() {
+        if !self.may_serve() {
             return Err(AuditRefusal::Stopped);
         }
 
