@@ -1,7 +1,7 @@
 //! Writes the archives that a listed auditor fetches (`protocol-spec/26-audit-fetch.md`).
 
 use std::fs::{self, DirBuilder, File};
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -114,6 +114,13 @@ impl FetchedExport {
         Ok((file, is_last))
     }
 
+    /// Writes the record to the disk before the archive leaves. The archive's owner is the user of this process.
+    fn record_export(&self, archive: &File, action: String) -> Result<(), ServiceError> {
+        let activity = &self.service.lifecycle.log.activity;
+        let user = archive.metadata().map_err(ServiceError::internal)?.uid();
+        Ok(activity.write(&[activity.attribute_order(ActionKind::Export, user, action, String::new())])?)
+    }
+
     /// Since when the rosters have listed the auditor's key without a break. `None` if nothing is withheld.
     fn find_first_readable_time(&self, auditor: &Associate) -> Result<Option<UnixSeconds>, ServiceError> {
         if self.config.earlier_records {
@@ -149,7 +156,6 @@ impl AuditHandler for FetchedExport {
         address: &str,
         position: &ExportPosition,
     ) -> Result<(ArchiveHead, File), AuditRefusal> {
-        let log = &self.service.lifecycle.log;
         if !self.may_serve() {
             return Err(AuditRefusal::Stopped);
         }
@@ -161,7 +167,10 @@ impl AuditHandler for FetchedExport {
         let (head, file) = archive.ok_or(AuditRefusal::TooLarge)?;
 
         let action = format!("send {} bytes of records to the auditor {} at {address}", head.bytes, auditor.name);
-        log.activity.record_process_action(ActionKind::Export, action);
+        self.record_export(&file, action).map_err(|error| {
+            tracing::warn!(auditor = auditor.name, %error, "cannot record an auditor's fetch");
+            AuditRefusal::Failed
+        })?;
         Ok((head, file))
     }
 }
