@@ -22,6 +22,11 @@ fn is_workdir() -> bool {
 }
 
 fn add_default_id(command: Command) -> Command {
+    // These judge a file from somebody else, who could have sent the whole directory with it.
+    if matches!(command.get_name(), "verify" | "evidence") {
+        return command;
+    }
+
     command.mut_subcommands(add_default_id).mut_args(|option| match option.get_id().as_str() {
         "consortium" => option.required(false).default_value(ID_FILE),
         _ => option,

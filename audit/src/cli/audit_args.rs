@@ -55,7 +55,7 @@ pub(super) struct AuditArgs {
 
 #[derive(Args)]
 pub(super) struct RequirementArgs {
-    /// Consortium id, from a source that you trust: hexadecimal, digits, or a file. Without it the result is UNANCHORED.
+    /// Consortium id, from a source that you trust: hexadecimal, digits, or a file. An auditor's working directory supplies it; otherwise the result without it is UNANCHORED.
     #[arg(long, value_name = "ID", value_parser = parse_or_read_consortium_id)]
     pub(super) consortium: Option<ConsortiumId>,
     /// Witness policy (C2SP tlog-policy): which hubs must have confirmed a log.

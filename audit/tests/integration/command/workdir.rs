@@ -45,4 +45,9 @@ fn the_id_comes_from_a_private_working_directory_and_never_from_the_records() {
     prepare(workdir.path(), 0o600);
     assert_eq!(replay_in(workdir.path(), &[]), 0);
     assert_eq!(replay_in(workdir.path(), &["--consortium", &"ab".repeat(32)]), UNANCHORED);
+
+    for arguments in [&["verify", "file"][..], &["evidence", "verify", "file", "--roster", "file"]] {
+        let output = Command::cargo_bin("cresset-audit").unwrap().current_dir(workdir.path()).args(arguments).output();
+        assert!(String::from_utf8_lossy(&output.unwrap().stderr).contains("--consortium"));
+    }
 }
