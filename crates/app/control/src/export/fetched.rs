@@ -29,6 +29,8 @@ use super::{AuditExportService, bundle};
 const SPOOL_DIRECTORY: &str = "audit-fetch";
 /// The numbers of leaves that are tried in turn, until an archive is small enough.
 const LEAVES_TRIED: [u64; 3] = [LEAVES_MAX, 64, 1];
+/// Free space that the largest archive must leave, which covers the reserve for withdrawals.
+const SPARE_BYTES: u64 = 128 << 20;
 
 /// The `[auditors]` section.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
@@ -75,6 +77,12 @@ impl FetchedExport {
         auditor: &Associate,
         position: &ExportPosition,
     ) -> Result<Option<(ArchiveHead, File)>, ServiceError> {
+        let free = self.service.lifecycle.log.disk.free_bytes().map_err(ServiceError::internal)?;
+        let needed = self.bytes_max.saturating_add(SPARE_BYTES);
+        if free < needed {
+            return Err(ServiceError::internal(format!("the data directory needs {} MiB of free space", needed >> 20)));
+        }
+
         // The confirmations are read first, so that the archive contains them.
         let period = Period { since: self.find_first_readable_time(auditor)?, until: self.find_confirmed_time()? };
 

@@ -207,6 +207,8 @@ async fn each_fetched_archive_is_recorded_and_none_is_too_large_or_passes_a_stop
     assert!(part.bytes < whole.bytes && !part.is_last);
     handler.bytes_max = 1;
     assert_eq!(fetch(&handler, &auditor), Err(AuditRefusal::TooLarge));
+    handler.bytes_max = u64::MAX;
+    assert_eq!(fetch(&handler, &auditor), Err(AuditRefusal::Failed), "no disk has room for such an archive");
 
     let log = &node.services.log;
     let stop = OperatorDecision { uid: 0, at: log.now(), reason: "a stolen key".to_owned() };
