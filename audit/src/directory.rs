@@ -52,9 +52,8 @@ pub(crate) fn join_archives<'s>(
     let mut ordered = BTreeMap::new();
     for path in paths {
         let (order, is_signed) = verify_archive(path, check)?;
-        let left_out =
-            if is_signed || !ordered.contains_key(&order) { ordered.insert(order, path) } else { Some(path) };
-        if let Some(copy) = left_out {
+        let unused = if is_signed || !ordered.contains_key(&order) { ordered.insert(order, path) } else { Some(path) };
+        if let Some(copy) = unused {
             verify_archive(copy, FileCheck::First)?;
         }
         progress.advance(1);
