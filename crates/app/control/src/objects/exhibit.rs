@@ -87,7 +87,7 @@ impl ObjectQueryService {
 
     fn load_earliest_stamp(&self, log: &LogId, index: LeafIndex) -> Result<Option<RecordStamp>, ServiceError> {
         let tree = self.store.logs.tree(log)?;
-        for path in list_timestamp_paths(&self.store, log, tree.size())? {
+        for path in list_timestamp_paths(&self.store, log, 0..=tree.size().0)? {
             if let Some((_, size)) = parse_response_path(&path)
                 && size > TreeSize(index.0)
                 && let Some(response) = Table::Timestamps.open(&self.store).get(row_name(&path))?
