@@ -10,6 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use cresset_protocol::limits::BUNDLE_FILES_MAX;
+use cresset_protocol::log::audit_fetch::POSITION_PATH;
 use cresset_protocol::log::bundle::MANIFEST_PATH;
 use cresset_protocol::log::bundle_signature::SIGNATURE_PATH;
 use thiserror::Error;
@@ -106,7 +107,8 @@ impl DirectoryBundle {
 fn may_be_in_bundle(name: &str, depth: usize) -> bool {
     if depth == 0 {
         let directories = ["logs", "officers", PARTNERS_DIRECTORY, "policy", "roster", cresset_timestamp::DIRECTORY];
-        return [MANIFEST_PATH, SIGNATURE_PATH, TITLES_PATH].contains(&name) || directories.contains(&name);
+        return [MANIFEST_PATH, POSITION_PATH, SIGNATURE_PATH, TITLES_PATH].contains(&name)
+            || directories.contains(&name);
     }
     !name.starts_with('.')
         && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'.' || b == b'-')
