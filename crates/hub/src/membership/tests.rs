@@ -99,7 +99,7 @@ fn scene() -> MembershipFixture {
             jurisdiction: Country::parse(country).unwrap(),
             endpoints: vec![format!("{domain}:7443").parse().unwrap()],
             domain,
-            designation: build_designation_evidence(b"the act"),
+            evidence: vec![build_designation_evidence(b"the act")],
             recovery_key: EncryptionKeyPair::generate().unwrap().public().clone(),
         };
         let (_, request) =

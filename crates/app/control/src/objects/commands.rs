@@ -82,7 +82,9 @@ fn write_exhibit(
     if exhibit.views == 0 {
         eprintln!("note: the exhibit has no content: no hub was sent any, or this hub no longer has it as it was sent");
     } else {
-        eprintln!("warning: the exhibit has the object's content, unencrypted; `cresset log prove` writes a proof without it");
+        eprintln!(
+            "warning: the exhibit has the object's content, unencrypted; `cresset log prove` writes a proof without it"
+        );
     }
     files::write_private(path, &BASE64.decode(exhibit.file.as_bytes()).map_err(|_| ClientError::Cut)?)
 }
