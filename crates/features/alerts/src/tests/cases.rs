@@ -4,6 +4,7 @@ use cresset_gateway::accounts::AccountKind;
 use cresset_gateway::fixture::TestPermission;
 use cresset_hub::publish::request::PublishQuery;
 use cresset_hub::withdrawal::{Class, LocalWithdrawalRequest};
+use cresset_protocol::hash::sha256;
 use cresset_protocol::object::marking::Tlp;
 use serde_json::json;
 
@@ -31,7 +32,8 @@ impl Hub {
     async fn event(&self, title: &str, [label, inner]: [&str; 2], to: &str) -> String {
         let tag = |label| json!([{ "name": format!("tlp:{label}") }]);
         let attribute = json!({ "type": "domain", "value": "lure.heron-mail.org", "Tag": tag(inner) });
-        let document = json!({ "Event": { "info": title, "Tag": tag(label), "Attribute": [attribute] } });
+        let uuid = ObjectUuid(*sha256(&[title.as_bytes()]).first_chunk().unwrap()).hyphenated();
+        let document = json!({ "Event": { "uuid": uuid, "info": title, "Tag": tag(label), "Attribute": [attribute] } });
         let query = PublishQuery { to: Some(to.into()), ..PublishQuery::default() };
         self.publish(PublishDraft { document: document.to_string().into(), query }).await.0
     }
