@@ -155,7 +155,7 @@ fn an_auditor_opens_a_hub_out_of_anothers_bundle() {
     assert!(tar.args(["-cf", "lu.tar", "bundle"]).current_dir(consortium.path("")).status().unwrap().success());
     open("court", "lu.tar", "from-archive", 0, "Opened 2 records");
     assert_eq!(fs::read(consortium.path("from-archive").join(MANIFEST_PATH)).unwrap(), read(MANIFEST_PATH).unwrap());
-    open("court", "mandate", "x", 1, "cannot read the bundle `mandate`");
+    open("court", "mandate", "x", 9, "cannot read the bundle `mandate`");
 
     open("court", "bundle", "opened", 1, "already exists");
     open("other", "bundle", "x", 5, "decrypts none of the 1 backups");
