@@ -7,6 +7,7 @@
 pub(crate) mod client;
 mod mailbox;
 mod parts;
+mod roster_store;
 mod service;
 
 use std::collections::BTreeMap;
@@ -44,7 +45,8 @@ use crate::issuing::AuthorityArguments;
 use crate::keyholder::Keyholder;
 use crate::membership::{self, ChainArguments};
 use crate::report::CommandReport;
-use service::{IssuingService, RosterStore};
+use roster_store::RosterStore;
+use service::IssuingService;
 
 #[derive(Clone, Args)]
 pub(crate) struct IssuingServiceArguments {

@@ -19,7 +19,7 @@ use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{RosterBody, SignedRoster};
 
 use super::parts::OpenParts;
-use super::service::RosterStore;
+use super::roster_store::RosterStore;
 use crate::error::{PkiError, Result};
 use crate::{clock, files};
 

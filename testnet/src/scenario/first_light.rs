@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use cresset_sim::SeededRandom;
 
-use self::court::{Auditor, HubExhibits};
+use self::court::{AUSTRIA, Auditor, ESTONIA, HubExhibits, LUXEMBOURG};
 use self::summary::DemoSummary;
 use super::{formats, handshake, release_report};
 use crate::answers::PublishedObject;
@@ -26,9 +26,6 @@ use crate::story::StepReporter;
 use crate::topology::Topology;
 use crate::withdrawal;
 
-const AUSTRIA: usize = 0;
-const LUXEMBOURG: usize = 1;
-const ESTONIA: usize = 2;
 const HUBS: usize = 3;
 const OFFICERS: usize = 3;
 const GROUP: GroupPlan<'_> = GroupPlan { name: "Beacon working group", members: &["AT", "LU"] };

@@ -121,6 +121,10 @@ fn a_gap_in_the_archives_of_one_hub_leaves_the_others_audited() {
 
     let result = months.run("replay in --json").expect(12, &["archives were left out"]).json();
     assert_eq!(result["bundles"].as_array().unwrap().len(), 1);
-    months.run("replay in --hub EE").expect(0, &[]);
     months.run("replay in --hub AT").expect(12, &[]);
+
+    // The second verifier stops at the gap, which 10.10 allows.
+    let id = months.traffic.story.consortium.id.to_string();
+    let mut command = assert_cmd::Command::cargo_bin("cresset-audit").unwrap();
+    command.current_dir(months.path("")).args(["replay", "in", "--hub", "EE", "--consortium", &id]).assert().success();
 }

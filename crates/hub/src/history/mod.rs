@@ -33,7 +33,7 @@ use crate::membership::MembershipSnapshot;
 use crate::membership::snapshot::HistoryRequest;
 use crate::parallel;
 use crate::publish::plan::backfill::{HistoryCandidate, plan_history};
-use crate::publish::supersede::notices::collect_classes_given_to_hub;
+use crate::publish::versions::classes::collect_classes_given_to_hub;
 use crate::publish::{self, ExecutionOutcome, Publisher};
 use progress::{HistoryJob, Pass};
 

@@ -8,7 +8,7 @@ use cresset_provenance::Store;
 use cresset_token::KeyStore;
 
 use self::renewal::RenewalState;
-use self::renewal::issuing_service::DeskSettings;
+use crate::config::HubNetworkConfig;
 use crate::log::LocalLog;
 use crate::membership::Membership;
 use crate::publish::Publisher;
@@ -32,6 +32,12 @@ pub struct LifecycleService {
     /// The state of key renewal.
     pub renewal: RenewalState,
     pub(crate) desk: DeskSettings,
+}
+
+/// The settings that decide where and how the hub calls the issuing service.
+pub(crate) struct DeskSettings {
+    configured: Option<String>,
+    network: HubNetworkConfig,
 }
 
 pub mod audit_bundle;

@@ -18,7 +18,7 @@ use cresset_provenance::StoreError;
 use cresset_provenance::objects::ObjectRecord;
 
 use super::intake::{destroy_by, marking, related};
-use super::supersede::notices::{find_deferred_classes, released_classes};
+use super::versions::classes::{find_deferred_classes, released_classes};
 use super::{PlannedPublish, PublishError, Publisher};
 use crate::catalog::ownership::{Recipients, has_named_recipients, load_own_versions, load_recipients};
 use crate::membership::MembershipSnapshot;

@@ -14,7 +14,7 @@ use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_ui::text::{look_up_country_name, tlp_colour};
 use serde::Serialize;
 
-use super::TrialArguments;
+use super::arguments::TrialArguments;
 
 const EXAMPLES_MAX: usize = 3;
 /// Reasons in one section. Errors name the place in their file, so a folder of bad files can have thousands.

@@ -2,6 +2,7 @@
 //!
 //! It decides nothing itself. A lone hub could not either, because it releases nothing before it has met other hubs.
 
+mod arguments;
 mod error;
 mod findings;
 mod stand_ins;
@@ -12,11 +13,10 @@ use std::time::Duration;
 use std::{env, fs};
 
 use askama::Template;
-use clap::{ArgGroup, Args};
 use cresset_api::client::{ClientError, ControlClient};
 use cresset_api::{CommandError, ExitCode, Output};
 use cresset_control::console::{ISSUE_LINK, LinkRequest};
-use cresset_control::documents::{FileOptions, ValidatedFiles};
+use cresset_control::documents::ValidatedFiles;
 use cresset_control::publish::commands::publish_unattended;
 use cresset_misp::connector::PullPageQuery;
 use cresset_misp::control::PULL_PAGE;
@@ -24,8 +24,8 @@ use cresset_policy::PolicySourceText;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
-use url::Url;
 
+pub(crate) use self::arguments::TrialArguments;
 pub(crate) use self::error::TrialError;
 use self::findings::{Findings, Totals};
 use self::stand_ins::{StandIns, Startup};
@@ -35,42 +35,6 @@ use crate::config::Config;
 const CONNECTOR: &str = "national";
 /// One of the accounts that the trial's hub has.
 const ACCOUNT: &str = "duty-officer";
-
-#[derive(Clone, Debug, Args)]
-#[command(group = ArgGroup::new("source").required(true).args(["folder", "misp"]))]
-pub(crate) struct TrialArguments {
-    /// A folder or files, as `cresset publish` takes them.
-    folder: Vec<PathBuf>,
-    /// Read the published events of this MISP server's own organisations. Nothing is written to it.
-    #[arg(long, value_name = "URL", requires = "key_file", conflicts_with = "FileOptions")]
-    misp: Option<Url>,
-    /// File with an API key of the MISP server.
-    #[arg(long, value_name = "FILE", conflicts_with = "folder")]
-    key_file: Option<PathBuf>,
-    /// The MISP server's certificate or CA [default: the system's CAs].
-    #[arg(long, value_name = "FILE", conflicts_with = "folder")]
-    ca: Option<PathBuf>,
-    /// Your Member State, such as AT.
-    #[arg(long, value_name = "CODE")]
-    country: String,
-    /// The Member States that get a stand-in hub, comma-separated.
-    #[arg(long, value_name = "CODE,..", value_delimiter = ',', required = true)]
-    partners: Vec<String>,
-    /// Try these national rules: a directory with sharing.toml or *.cedar files, or one such file.
-    #[arg(long, value_name = "POLICIES")]
-    policy: Option<PathBuf>,
-    /// Address everything to these partners, comma-separated.
-    #[arg(long, value_name = "HUB,..")]
-    to: Option<String>,
-    /// Where to write report.html.
-    #[arg(long, short, value_name = "DIRECTORY", default_value = "cresset-trial")]
-    out: PathBuf,
-    /// Write the report and exit, without the console.
-    #[arg(long)]
-    once: bool,
-    #[command(flatten, next_help_heading = "Options for files")]
-    options: FileOptions,
-}
 
 #[derive(Serialize)]
 struct TrialResult {

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use cresset_spec_tests::{text, workspace};
 
-const CHAPTERS: [(&str, &[&str]); 21] = [
+const CHAPTERS: [(&str, &[&str]); 22] = [
     ("00-conventions.md", &[]),
     ("01-overview.md", &[]),
     ("02-log.md", &["log.cddl"]),
@@ -27,6 +27,7 @@ const CHAPTERS: [(&str, &[&str]); 21] = [
     ("20-attachments.md", &["attachment.cddl"]),
     ("23-proposals.md", &["proposals.cddl"]),
     ("25-exhibits.md", &["exhibit.cddl"]),
+    ("26-audit-fetch.md", &["audit-fetch.cddl"]),
     ("README.md", &[]),
 ];
 

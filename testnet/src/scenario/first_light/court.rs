@@ -5,12 +5,15 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use cresset_protocol::ids::ObjectUuid;
 
-use super::{AUSTRIA, LUXEMBOURG};
 use crate::audit;
 use crate::fixture::{BEACON_UUID, GROUP_VALUE, RED_VALUE, VICTIM_VALUE};
 use crate::network::Network;
 use crate::process::Programs;
 use crate::story::StepReporter;
+
+pub(super) const AUSTRIA: usize = 0;
+pub(super) const LUXEMBOURG: usize = 1;
+pub(super) const ESTONIA: usize = 2;
 
 const RULE: &str = "from=AT tlp=red only-to=EE";
 

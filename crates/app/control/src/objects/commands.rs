@@ -12,7 +12,7 @@ use cresset_hub::text::{escape_untrusted, format_utc_time, title_with_exercise_m
 use cresset_interop::short_name;
 use data_encoding::BASE64;
 
-use super::exhibit::ExhibitQuery;
+use super::ExhibitQuery;
 use super::{Conversion, ObjectOverview, ObjectQuery, ObjectResponse, ObjectValue};
 use crate::log::describe_log_witness_status;
 

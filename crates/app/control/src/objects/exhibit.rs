@@ -12,24 +12,9 @@ use cresset_protocol::object::view;
 use cresset_provenance::objects::ObjectRecord;
 use cresset_timestamp::parse_response_path;
 use data_encoding::BASE64;
-use serde::{Deserialize, Serialize};
 
-use super::ObjectQueryService;
+use super::{ExhibitQuery, ExhibitResponse, ObjectQueryService};
 use crate::export::bundle::{list_timestamp_paths, row_name};
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct ExhibitQuery {
-    pub(super) sent_to: Option<String>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct ExhibitResponse {
-    /// In Base64.
-    pub(super) file: String,
-    /// How many views it encloses.
-    pub(super) views: usize,
-}
 
 impl ObjectQueryService {
     pub(super) fn build_exhibit(

@@ -34,7 +34,6 @@ use cresset_provenance::objects::ObjectRecord;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use self::exhibit::{ExhibitQuery, ExhibitResponse};
 use crate::log::{Anchoring, LogQueryService};
 
 const WAIT_S_MAX: u64 = 300;
@@ -63,6 +62,20 @@ const CONVERT: Operation<(), Conversion> = Operation::get("/v1/objects/{uuid}/as
 /// Request: `sent_to`, a hub whose view alone is enclosed.
 /// Response: the exhibit of the newest version as `file`, in Base64, and the number of `views` that it encloses.
 const EXHIBIT: Operation<ExhibitQuery, ExhibitResponse> = Operation::get("/v1/objects/{uuid}/exhibit");
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExhibitQuery {
+    sent_to: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct ExhibitResponse {
+    /// In Base64.
+    file: String,
+    /// How many views it encloses.
+    views: usize,
+}
 
 pub(crate) fn routes(objects: ObjectQueryService) -> Router {
     Routes::new(objects)

@@ -24,7 +24,7 @@ use super::{RenewalError, request};
 use crate::config::{HubConfig, HubNetworkConfig};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next, Wake};
-use crate::lifecycle::LifecycleService;
+use crate::lifecycle::{DeskSettings, LifecycleService};
 use crate::membership::MembershipError;
 use crate::membership::long_file::take_message;
 use crate::membership::revocation::{self, RevocationError};
@@ -36,12 +36,6 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The officers leave each new roster at the service, so this is how long it takes to come into force.
 const PROBE_SECONDS: u64 = 60;
-
-/// The settings that decide where and how the hub calls the issuing service.
-pub(crate) struct DeskSettings {
-    configured: Option<String>,
-    network: HubNetworkConfig,
-}
 
 impl DeskSettings {
     pub(crate) fn from_config(config: &HubConfig) -> Self {

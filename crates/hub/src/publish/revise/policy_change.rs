@@ -29,8 +29,9 @@ use crate::publish::commit::execute::log_supersession_notices;
 use crate::publish::erasure::UnitEdit;
 use crate::publish::release::forecast::is_permanent;
 use crate::publish::response::{Outcome, PublishedObject};
-use crate::publish::supersede::notices::{SupersessionPlan, released_classes, was_notice_sent};
+use crate::publish::supersede::notices::{SupersessionPlan, was_notice_sent};
 use crate::publish::terms::TermsResolver;
+use crate::publish::versions::classes::released_classes;
 use crate::publish::versions::history::group_by_newest_version;
 use crate::review::{Cause, Waiting};
 

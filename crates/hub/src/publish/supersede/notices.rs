@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use cresset_interop::{Format, FormatCategory, ParsedObject};
 use cresset_policy::sharing::NOTICES;
-use cresset_policy::{Addressing, Engine, HubPrincipal, MarkingClass, ReleaseAudit};
+use cresset_policy::{Addressing, Engine, MarkingClass, ReleaseAudit};
 use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
 use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::object::attribute_tree::AttributeSeed;
@@ -20,6 +20,7 @@ use cresset_provenance::own_log::PublishKey;
 
 use crate::catalog::ownership::{Recipients, has_unknown_recipients, load_own_versions, load_recipients};
 use crate::order::{PublishParameters, Reach, Terms};
+use crate::publish::versions::classes::{collect_classes_given_to_hub, find_deferred_classes, released_classes};
 use crate::publish::versions::history::{VersionHolders, group_by_newest_version};
 use crate::publish::{
     Derivation, EarlierVersionHolders, PlannedPublish, PublishError, Publisher, plan_already_marked_object,
@@ -415,43 +416,4 @@ impl HubsBehind {
         let mut recipients = self.tables.iter().flat_map(|table| &table.recipients);
         recipients.any(|recipient| recipient.hub == *hub && recipient.status != HubStatus::Active)
     }
-}
-
-/// The classes that any of these releases gave to a hub.
-pub(crate) fn collect_classes_given_to_hub<'t>(
-    tables: impl IntoIterator<Item = &'t ReleaseAudit>,
-    hub: &HubId,
-) -> BTreeSet<&'t MarkingClass> {
-    let mut given = BTreeSet::new();
-    for table in tables {
-        if let Some(position) = table.recipients.iter().position(|recipient| recipient.hub == *hub) {
-            given.extend(released_classes(table, position));
-        }
-    }
-    given
-}
-
-/// The classes that a release gave to the recipient at this position.
-pub(in crate::publish) fn released_classes(table: &ReleaseAudit, position: usize) -> BTreeSet<&MarkingClass> {
-    table.released_classes(position).into_iter().filter_map(|class| table.classes.get(class as usize)).collect()
-}
-
-/// The classes that a release would have given to a recipient, had that not been blocked or suspended.
-pub(in crate::publish) fn find_deferred_classes<'t>(
-    engine: &Engine,
-    table: &'t ReleaseAudit,
-    recipient: &HubPrincipal,
-) -> Vec<&'t MarkingClass> {
-    if recipient.status != HubStatus::Suspended || table.is_history() {
-        return Vec::new();
-    }
-
-    let hub = HubPrincipal { status: HubStatus::Active, ..recipient.clone() };
-    let is_permitted = |class: &MarkingClass| engine.decide(&table.input_for(class.clone(), hub.clone())).is_permit();
-
-    let container = table.container_marking();
-    if !container.is_some_and(is_permitted) {
-        return Vec::new();
-    }
-    table.classes.iter().filter(|class| is_permitted(class)).collect()
 }
