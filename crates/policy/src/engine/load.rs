@@ -320,9 +320,9 @@ fn reads_attribute(json: &Value, owner: &str, attribute: &str) -> bool {
     match json {
         Value::Object(map) => map.iter().any(|(operator, operand)| match operator.as_str() {
             "Var" => operand == owner,
-            "." | "has" if operand.get("left").and_then(variable_name) == Some(owner) => {
-                operand.get("attr").is_none_or(|name| name == attribute)
-            }
+            // A rule can also reach the resource by its id.
+            "." | "has" if operand.get("attr").is_some_and(|name| name == attribute) => true,
+            "." | "has" if operand.get("left").and_then(variable_name) == Some(owner) => false,
             _ => reads_attribute(operand, owner, attribute),
         }),
         Value::Array(items) => items.iter().any(|item| reads_attribute(item, owner, attribute)),

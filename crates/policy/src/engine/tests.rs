@@ -91,11 +91,13 @@ fn the_cache_never_outlives_what_time_changes() {
     let clocked = clocked.unwrap();
     assert!(at(&clocked, NOW.0 + 5) && !at(&clocked, NOW.0 + 6), "a policy that reads the clock gets it");
     assert!(!engine.reads_clock && clocked.reads_clock);
-    let hidden = national(
-        r#"@id("old") @words("x") forbid (principal, action == Action::"release", resource)
-        when { {it: resource}.it has logged };"#,
-    );
-    assert!(hidden.unwrap().reads_clock, "so does one that reads it behind a name of its own");
+    for other_name in ["{it: resource}.it", r#"CtiObject::"class""#] {
+        let hidden = national(&format!(
+            r#"@id("old") @words("x") forbid (principal, action == Action::"release", resource)
+            when {{ {other_name} has logged }};"#
+        ));
+        assert!(hidden.unwrap().reads_clock, "so does one that reads it from {other_name}");
+    }
 }
 
 #[test]
