@@ -86,7 +86,9 @@ pub enum AuditRefusal {
     #[error("it is busy, or has sent you its {AUDIT_ARCHIVES_PER_HOUR_MAX} archives of this hour; fetch again later")]
     Busy,
     #[n(3)]
-    #[error("its operator has stopped all sharing, or must still confirm a restore")]
+    #[error(
+        "it has stopped all sharing, is no longer a member, or waits for a confirmation of its roster or a restore; ask its operator"
+    )]
     Stopped,
     #[n(4)]
     #[error("its next archive has more than {} MiB; ask its operator for an export", AUDIT_ARCHIVE_BYTES_MAX >> 20)]

@@ -102,8 +102,10 @@ impl Store {
             return Ok(());
         };
 
-        // A period begins at the first leaf with a later time, which may be from an old jump of the clock.
-        let mut selection = RecordSelection { period, filter: &mut |_, leaf, _| Ok(Some(leaf.time) >= period.since) };
+        // Each leaf counts by its own time. A range of leaves would take a scan of the whole log to find, and could begin
+        // at an old jump of the clock.
+        let mut selection =
+            RecordSelection { period: Period::default(), filter: &mut |_, leaf, _| Ok(period.contains(leaf.time)) };
         let withheld = self.export_leaves(writer, record, size, range.clone(), Some(&mut selection))?;
         self.export_audit_parts(writer, record, range, &withheld)
     }

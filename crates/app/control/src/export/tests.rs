@@ -195,6 +195,22 @@ async fn an_auditor_fetches_the_private_records_since_its_key_was_listed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_old_jump_of_the_clock_does_not_disclose_the_records_that_followed_it() {
+    let node = TestNode::start(|_| ()).await;
+    node.shift_wall_clock(120);
+    publish(&node, 1, 1, "While the clock is ahead", "tlp:amber").await;
+    node.shift_wall_clock(-120);
+    publish(&node, 2, 1, "Before", "tlp:amber").await;
+
+    node.pass(30);
+    let auditor = list_auditor(&node);
+    publish(&node, 3, 1, "After", "tlp:amber").await;
+
+    let (_, objects) = fetch(&fetch_handler(&node, false), &auditor).unwrap();
+    assert!(objects.contains(&3) && !objects.contains(&2), "{objects:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn each_fetched_archive_is_recorded_and_none_is_too_large_or_passes_a_stop() {
     let node = TestNode::start(|_| ()).await;
     let auditor = list_auditor(&node);
