@@ -155,8 +155,9 @@ fn list_served_attachments<'h>(releases: &[(&'h LogHistory, &'h ReleaseFacts)]) 
 /// Lists early warnings and transfers. Their records have no labels, so each gets those of its owner's RELEASE.
 fn list_outside_exits(history: &AuditHistory) -> Vec<Exit<'_>> {
     let releases = LazyCell::new(|| index_releases(history));
-    let find_content = |owner, version: Option<VersionKey>, ceiling| {
-        Some(ExitContent::of_whole_object(releases.get(&(owner, version?))?, ceiling))
+    let find_content = |owner, version: Option<VersionKey>, time, ceiling| {
+        let release = choose_release(releases.get(&(owner, version?))?, time)?;
+        Some(ExitContent::of_whole_object(release, ceiling))
     };
 
     let mut exits = Vec::new();
@@ -170,7 +171,7 @@ fn list_outside_exits(history: &AuditHistory) -> Vec<Exit<'_>> {
                 to: Recipient::Channel(&warning.channel),
                 owner: log.hub,
                 version: warning.version,
-                content: find_content(log.hub, warning.version, Tlp::Red),
+                content: find_content(log.hub, warning.version, warning.time, Tlp::Red),
             });
         }
     }
@@ -188,23 +189,28 @@ fn list_outside_exits(history: &AuditHistory) -> Vec<Exit<'_>> {
                 to: Recipient::Partner(export),
                 owner,
                 version,
-                content: find_content(owner, version, ceiling),
+                content: find_content(owner, version, export.time, ceiling),
             });
         }
     }
     exits
 }
 
-/// One RELEASE of each hub's versions: an approved one if there is any, because a kept version is released again.
-fn index_releases(history: &AuditHistory) -> BTreeMap<(HubId, VersionKey), &ReleaseFacts> {
-    let mut index = BTreeMap::new();
+fn index_releases(history: &AuditHistory) -> BTreeMap<(HubId, VersionKey), Vec<&ReleaseFacts>> {
+    let mut index = BTreeMap::<_, Vec<_>>::new();
     for log in history.logs.values() {
         for release in &log.releases {
-            let known = index.entry((log.hub, (release.object, release.version))).or_insert(release);
-            if release.has_second_person() {
-                *known = release;
-            }
+            index.entry((log.hub, (release.object, release.version))).or_default().push(release);
         }
     }
     index
+}
+
+/// A kept version is released again, perhaps with an approval. That covers only the exits that follow it.
+fn choose_release<'h>(releases: &[&'h ReleaseFacts], exit_time: u64) -> Option<&'h ReleaseFacts> {
+    releases
+        .iter()
+        .rfind(|release| release.time <= exit_time && release.has_second_person())
+        .or(releases.first())
+        .copied()
 }

@@ -48,12 +48,15 @@ pub(crate) struct JourneyIndex {
 pub(crate) type ObjectKey = (LogId, ObjectUuid, ObjectVersion);
 
 impl JourneyIndex {
-    /// Adds a leaf of the owner's log.
+    /// Whether the object has a journey, or there is room for one. If not, its step counts as omitted.
+    pub(crate) fn admit_step(&mut self, key: &ObjectKey) -> bool {
+        let has_room = self.by_object.len() < JOURNEYS_MAX || self.by_object.contains_key(key);
+        self.omitted += u64::from(!has_room);
+        has_room
+    }
+
+    /// Adds a leaf of the owner's log, after [`Self::admit_step`].
     pub(crate) fn add_owner_step(&mut self, key: ObjectKey, step: JourneyStep) {
-        if !self.by_object.contains_key(&key) && self.by_object.len() >= JOURNEYS_MAX {
-            self.omitted += 1;
-            return;
-        }
         self.by_leaf.insert((key.0, step.index), key);
         let journey = self.by_object.entry(key).or_insert_with(|| ObjectJourney {
             object: key.1.hyphenated(),

@@ -5,7 +5,7 @@ use cresset_policy::release::ReleaseError;
 use cresset_policy::replay::{ReplayResult, replay};
 use cresset_policy::{BundleSet, HubPrincipal, Interventions, Lane, Layer, ReleaseAudit};
 use cresset_protocol::codec;
-use cresset_protocol::ids::{HubId, LeafIndex, PolicyDigest, UnixSeconds};
+use cresset_protocol::ids::{HubId, LeafIndex, PolicyDigest};
 use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
 use cresset_protocol::log::leaf::Leaf;
 use cresset_protocol::log::private::ReleaseShare;
@@ -132,10 +132,6 @@ pub(crate) struct ReleaseEvaluation {
     /// The number of decisions that were reproduced; `None` if re-evaluation failed or gave another result.
     pub(crate) decisions: Option<u64>,
     pub(crate) faults: Vec<(Verdict, String)>,
-    /// A description of the release for the object's journey.
-    pub(crate) description: String,
-    /// The hubs that were excluded although the roster lists them as active, and the time of the decision.
-    pub(crate) left_out: (Vec<HubId>, UnixSeconds),
 }
 
 impl ReleaseEvaluation {
@@ -145,10 +141,27 @@ impl ReleaseEvaluation {
             open: OpenRelease::new(index, share, None),
             table: None,
             decisions: None,
-            description: format!("release: {fault}"),
-            left_out: (Vec::new(), UnixSeconds(0)),
             faults: vec![(verdict, fault)],
         }
+    }
+
+    /// Summarises the release in one sentence. `audit` is its encoded table.
+    pub(crate) fn describe(&self, audit: Option<&[u8]>) -> String {
+        let Some(table) = &self.table else {
+            return self.faults.first().map_or_default(|(_, fault)| format!("release: {fault}"));
+        };
+
+        let replayed = if self.decisions.is_some() { "every decision was reproduced" } else { "NOT confirmed" };
+        let kind = if table.is_history() { "history release" } else { "release" };
+        format!(
+            "{kind} of {} units in {} marking classes to {} of {} hubs; {replayed}{}{}",
+            table.unit_count(),
+            table.classes.len(),
+            self.open.recipients.as_ref().map_or(0, |hubs| hubs.len()),
+            table.recipients.len(),
+            format_approval(table),
+            audit.and_then(Interventions::of_record).map_or_default(|overrides| format!("; {overrides}"))
+        )
     }
 }
 
@@ -191,13 +204,9 @@ pub(crate) fn evaluate_release(
         }
     };
 
-    let left_out = (list_excluded_hubs(&table, &share, chain), table.situation.now);
-
     // The release stays open until the entries that carry it out have been compared with it.
     let open = OpenRelease::new(index, share, Some(&table));
-    let hubs = open.recipients.as_ref().map_or(0, |hubs| hubs.len());
-    let description = describe_decision_table(&table, bytes, hubs, decisions);
-    ReleaseEvaluation { open, table: Some(table), decisions, faults, description, left_out }
+    ReleaseEvaluation { open, table: Some(table), decisions, faults }
 }
 
 /// Decodes a decision table, after checking that it is the one that the RELEASE names.
@@ -248,29 +257,6 @@ fn replay_decisions(table: &ReleaseAudit, policies: &BundleSet) -> Result<u64, (
         ReplayResult::Malformed { reason } => Err((Verdict::Invalid, format!("decision table: {reason}"))),
         ReplayResult::NotReplayed { reason } => Err((Verdict::Incomplete, format!("NOT-REPLAYED: {reason}"))),
     }
-}
-
-/// Summarises in one sentence a table that gives something to `hubs` hubs. `decisions` is `None` if the replay did not confirm it.
-fn describe_decision_table(table: &ReleaseAudit, bytes: &[u8], hubs: usize, decisions: Option<u64>) -> String {
-    let replayed = if decisions.is_some() { "every decision was reproduced" } else { "NOT confirmed" };
-    let kind = if table.is_history() { "history release" } else { "release" };
-    format!(
-        "{kind} of {} units in {} marking classes to {hubs} of {} hubs; {replayed}{}{}",
-        table.unit_count(),
-        table.classes.len(),
-        table.recipients.len(),
-        format_approval(table),
-        Interventions::of_record(bytes).map_or_default(|overrides| format!("; {overrides}"))
-    )
-}
-
-/// Returns the hubs that the table treats as inactive, although the release's roster lists them as active.
-fn list_excluded_hubs(table: &ReleaseAudit, share: &ReleaseShare, chain: Option<&RosterChain>) -> Vec<HubId> {
-    let roster = chain.and_then(|chain| chain.by_digest(&share.roster_digest));
-    let is_left_out = |recipient: &&HubPrincipal| {
-        recipient.status != HubStatus::Active && roster.is_some_and(|roster| roster.is_active(&recipient.hub))
-    };
-    table.recipients.iter().filter(is_left_out).map(|recipient| recipient.hub).collect()
 }
 
 /// Formats the approval, if any, like `; published by user 1001, approved by user 1002`.

@@ -286,7 +286,7 @@ fn list_regular_files(file: &File) -> Result<Vec<BundleArchiveEntry>, ArchiveErr
 
     // The tar library buffers headers in memory, so limit how much it may read for each entry.
     let budget = Cell::new(HEADER_BYTES_MAX);
-    let mut archive = tar::Archive::new(BudgetedFileReader { file, budget: &budget });
+    let mut archive = tar::Archive::new(BudgetedFileReader { file, position: 0, budget: &budget });
 
     let mut members = Vec::new();
 
@@ -346,15 +346,17 @@ impl BundleSource for TarBundle {
     }
 }
 
-/// Fails once more bytes are read than the budget allows. Seeking is free.
+/// Fails once more bytes are read than the budget allows. Seeking is free, and makes no system call.
 struct BudgetedFileReader<'b> {
     file: &'b File,
+    position: u64,
     budget: &'b Cell<usize>,
 }
 
 impl Read for BudgetedFileReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.file.read(buffer)?;
+        let read = self.file.read_at(buffer, self.position)?;
+        self.position += read as u64;
         self.budget.set(self.budget.get().checked_sub(read).ok_or(io::ErrorKind::InvalidData)?);
         Ok(read)
     }
@@ -362,7 +364,9 @@ impl Read for BudgetedFileReader<'_> {
 
 impl Seek for BudgetedFileReader<'_> {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
-        self.file.seek(position)
+        let SeekFrom::Current(offset) = position else { return Err(io::ErrorKind::Unsupported.into()) };
+        self.position = self.position.checked_add_signed(offset).ok_or(io::ErrorKind::InvalidData)?;
+        Ok(self.position)
     }
 }
 

@@ -12,6 +12,7 @@ use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::log::private::{PublishAudit, ReleaseShare};
 use cresset_protocol::log::record::Opening;
 use cresset_protocol::membership::chain::RosterChain;
+use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use cresset_protocol::object::publish_share::PublishShare;
 
@@ -102,14 +103,11 @@ impl RecordChecker<'_, '_> {
         audit: Option<&[u8]>,
     ) {
         let share = &evaluation.open.share;
-        let mut description = self.describe_release(evaluation);
-        if let Some(import) = audit.and_then(|table| self.verify_and_record_unshared_import(current, share, table)) {
-            description.push_str(&format!("; {import}"));
-        }
+        let import = audit.and_then(|table| self.verify_and_record_unshared_import(current, share, table));
 
-        let key = (self.log, share.uuid, share.version);
-        let step = self.build_journey_step(current, description);
-        self.accumulator.journeys.add_owner_step(key, step);
+        self.add_owner_step(current, (self.log, share.uuid, share.version), |checker| {
+            checker.describe_release(evaluation, audit) + &import.map_or_default(|import| format!("; {import}"))
+        });
     }
 
     /// Checks that a RELEASE does not use an outdated roster, and records it if its roster had expired.
@@ -128,13 +126,16 @@ impl RecordChecker<'_, '_> {
     }
 
     /// Describes a release for the object's journey, with the reason why each active hub was left out.
-    fn describe_release(&self, evaluation: &ReleaseEvaluation) -> String {
-        let (excluded_hubs, decided_at) = &evaluation.left_out;
-        let mut description = sanitise_for_terminal(&evaluation.description);
-        for hub in excluded_hubs {
-            let name = self.cx.chain.as_ref().map_or_else(|| hub.to_string(), |chain| format_hub_name(chain, hub));
-            description
-                .push_str(&format!("; {name} left out, {}", self.cx.suspensions.explain_exclusion(hub, *decided_at)));
+    fn describe_release(&self, evaluation: &ReleaseEvaluation, audit: Option<&[u8]>) -> String {
+        let mut description = sanitise_for_terminal(&evaluation.describe(audit));
+        let (Some(table), Some(chain)) = (&evaluation.table, &self.cx.chain) else { return description };
+        let Some(roster) = chain.by_digest(&evaluation.open.share.roster_digest) else { return description };
+
+        for HubPrincipal { hub, status, .. } in &table.recipients {
+            if *status != HubStatus::Active && roster.is_active(hub) {
+                let cause = self.cx.suspensions.explain_exclusion(hub, table.situation.now);
+                description += &format!("; {} left out, {cause}", format_hub_name(chain, hub));
+            }
         }
         description
     }
@@ -174,11 +175,11 @@ impl RecordChecker<'_, '_> {
         }
 
         let addressing = if current.leaf.kind == LeafKind::Publish { "to an audience" } else { "to named hubs only" };
-        let marking = &share.marking;
-        let format = short_format_name(&share.media_type);
-        let what = format!("view published {addressing}, {} {}, format {format}{imported}", marking.tlp, marking.pap);
-        let step = self.build_journey_step(current, what);
-        self.accumulator.journeys.add_owner_step(key, step);
+        self.add_owner_step(current, key, |_| {
+            let marking = &share.marking;
+            let format = short_format_name(&share.media_type);
+            format!("view published {addressing}, {} {}, format {format}{imported}", marking.tlp, marking.pap)
+        });
     }
 
     /// Reports a PUBLISH without a RELEASE. That proves a violation only if no private record is missing.
@@ -256,16 +257,13 @@ impl RecordChecker<'_, '_> {
     fn record_undisclosed_view(&mut self, current: &IndexedLeaf<'_>, commitment: &Commitment) {
         let Some(release) = self.releases.get(commitment) else { return };
         let ReleaseShare { uuid, version, .. } = release.share;
-
-        if self.accumulator.journeys.find_object(&self.log, current.index).is_none() {
-            let key = (self.log, uuid, version);
-            let what = "view published, but the bundle does not reveal its record".to_owned();
-            let step = self.build_journey_step(current, what);
-            self.accumulator.journeys.add_owner_step(key, step);
-        }
-
         self.out.facts.record_view(release.index.0, current.index, None, None);
         self.out.attachments.record_view((uuid, release.index.0), current.index, None);
+
+        if self.accumulator.journeys.find_object(&self.log, current.index).is_none() {
+            let what = "view published, but the bundle does not reveal its record";
+            self.add_owner_step(current, (self.log, uuid, version), |_| what.to_owned());
+        }
     }
 
     pub(super) fn check_key_grant(&mut self, current: &IndexedLeaf<'_>, opening: &Opening) {

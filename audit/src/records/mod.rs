@@ -32,7 +32,7 @@ use crate::departure::{DepartureDeclaration, DisposalTracker};
 use crate::events::{EventRecords, LogTimeline};
 use crate::facts::{LeafEvent, LeafEventKind, RetainedLogRecords};
 use crate::formatting::{format_error, sanitise_for_terminal};
-use crate::journey::JourneyStep;
+use crate::journey::{JourneyStep, ObjectKey};
 use crate::policy::PolicyTracker;
 use crate::tiles::TreeBuilder;
 use crate::transfers::TransferRecords;
@@ -373,6 +373,14 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
     }
 
     /// The step of an object's journey that the `current` leaf records.
+    /// Adds a leaf to the journey of an own object. Most leaves of a large log do not fit, and are never described.
+    fn add_owner_step(&mut self, current: &IndexedLeaf<'_>, key: ObjectKey, describe: impl FnOnce(&Self) -> String) {
+        if self.accumulator.journeys.admit_step(&key) {
+            let step = self.build_journey_step(current, describe(self));
+            self.accumulator.journeys.add_owner_step(key, step);
+        }
+    }
+
     fn build_journey_step(&self, current: &IndexedLeaf<'_>, what: String) -> JourneyStep {
         JourneyStep { by: self.hub_name.clone(), index: current.index, time: current.leaf.time.0, what }
     }

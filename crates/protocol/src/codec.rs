@@ -424,6 +424,7 @@ impl<'a> CborValidator<'a> {
     }
 
     /// Reads a map key, which must be an unsigned integer above `last_key`.
+    #[inline]
     fn read_map_key(&mut self, last_key: Option<u64>) -> Result<u64, CodecError> {
         let (major, key) = self.read_head()?;
         if major != MAJOR_UNSIGNED {
@@ -437,11 +438,18 @@ impl<'a> CborValidator<'a> {
 
     /// Reads the head of a CBOR item (RFC 8949 section 3), and returns its major type and argument. The argument of
     /// a simple value is that value.
+    #[inline]
     fn read_head(&mut self) -> Result<(u8, u64), CodecError> {
         let first =
             *self.input.get(self.offset).ok_or_else(|| self.not_canonical_error(CanonicalViolation::Truncated))?;
         let major = first >> 5;
         let info = first & 0x1f;
+
+        // Most heads are one byte that holds the number itself.
+        if info < 24 && major != MAJOR_SIMPLE {
+            self.offset += 1;
+            return Ok((major, u64::from(info)));
+        }
 
         let argument = if major == MAJOR_SIMPLE { self.read_simple_value(info)? } else { self.read_argument(info)? };
         Ok((major, argument))
@@ -464,10 +472,10 @@ impl<'a> CborValidator<'a> {
     ///
     /// The number is an integer's value, or the length of a string, array or map. `info` is the low five bits of
     /// the head's first byte, and says where to find it (RFC 8949 section 3).
+    #[inline(never)]
     fn read_argument(&mut self, info: u8) -> Result<u64, CodecError> {
-        // An `info` of up to 23 is the number itself. 24, 25, 26 and 27 mean that it follows in 1, 2, 4 or 8 bytes.
+        // 24, 25, 26 and 27 mean that the number follows in 1, 2, 4 or 8 bytes.
         let width = match info {
-            0..=23 => 0,
             24..=27 => 1usize << (info - 24),
             INFO_INDEFINITE => return Err(self.not_canonical_error(CanonicalViolation::Indefinite)),
             _ => return Err(self.not_canonical_error(CanonicalViolation::Reserved)),
@@ -478,10 +486,7 @@ impl<'a> CborValidator<'a> {
         let Some(argument_bytes) = self.input.get(start..start + width) else {
             return Err(CodecError::NotCanonical { offset: start, fault: CanonicalViolation::Truncated });
         };
-        let argument = match width {
-            0 => u64::from(info),
-            _ => argument_bytes.iter().fold(0, |value, byte| value << 8 | u64::from(*byte)),
-        };
+        let argument = argument_bytes.iter().fold(0, |value, byte| value << 8 | u64::from(*byte));
 
         // Only the shortest form is accepted, so that each value has one encoding.
         if 1 + width != cbor_head_len(argument) {

@@ -176,6 +176,35 @@ fn a_second_person_is_somebody_other_than_the_publisher() {
 }
 
 #[test]
+fn a_sector_that_earlier_detectors_may_have_missed_is_unknown() {
+    let engine = Engine::baseline().unwrap();
+    for (detectors, code) in [("cresset-detectors/3", 12), ("cresset-detectors/4", 0)] {
+        let mut months = Archives::of(TrafficFixture::begin());
+        let mut planned = plan(&months.traffic, &engine, Tlp::Green, &[], &Terms::default());
+        planned.audit.detectors = detectors.to_owned();
+        release(&mut months.traffic, planned, None);
+
+        check(&mut months, "at.tar", &["--rule", "from=AT sector=energy only-to=LU"]).expect(code, &[]);
+    }
+}
+
+#[test]
+fn an_approval_covers_only_the_warnings_that_follow_it() {
+    let engine = Engine::baseline().unwrap();
+    let mut months = Archives::of(TrafficFixture::begin());
+    let warning = months.traffic.story.object;
+    for approver in [None, Some(1002)] {
+        months.traffic.advance_clocks(60);
+        let planned = plan(&months.traffic, &engine, Tlp::Green, &[], &Terms::default());
+        release(&mut months.traffic, planned, approver);
+        months.traffic.deliver_warning(AT, warning);
+    }
+
+    let exits = check(&mut months, "at.tar --json", &["--rule", "from=AT second-person"]).rows(&["exit"]);
+    assert_eq!(exits.iter().filter(|exit| *exit == "early warning").count(), 1, "{exits:?}");
+}
+
+#[test]
 fn attachments_and_early_warnings_are_exits_of_both_commands() {
     let mut months = Archives::of(TrafficFixture::begin());
     let attachment = months.traffic.attach(AT, &[LU as u8]).object;
