@@ -2,7 +2,7 @@
 //!
 //! `CRESSET_WRITE_DOCS=1 make test P=policy T=matrix` writes it; otherwise it is compared.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use cresset_policy::input::CarrierScope;
@@ -134,12 +134,17 @@ fn page(engine: &Engine) -> String {
         let signs: Vec<&str> = markings.iter().map(|(_, marking)| cell(engine, marking, place).sign).collect();
         let _ = writeln!(out, "| {name} | {} |", signs.join(" | "));
     }
-    for (label, marking) in &markings {
-        let _ = writeln!(out, "\n## {label}\n\n| to | | rule | in words |\n|---|---|---|---|");
-        for (name, place) in &places {
-            let Cell { sign, rule, words, .. } = cell(engine, marking, place);
-            let _ = writeln!(out, "| {name} | {sign} | `{rule}` | {words} |");
+
+    let mut rules = BTreeMap::new();
+    for (_, marking) in &markings {
+        for (_, place) in &places {
+            let Cell { rule, words, .. } = cell(engine, marking, place);
+            rules.insert(rule, words);
         }
+    }
+    out.push_str("\n## The rules that decide\n\n| rule | in words |\n|---|---|\n");
+    for (rule, words) in rules {
+        let _ = writeln!(out, "| `{rule}` | {words} |");
     }
     out
 }
