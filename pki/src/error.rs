@@ -67,6 +67,8 @@ pub(crate) enum PkiError {
     SignedTwins { first: RosterDigest, second: RosterDigest },
     #[error("the two PINs differ; the token was not changed")]
     PinsDiffer,
+    #[error("`{0}` and `{1}` would have the same PIN; no token was changed")]
+    SharedPin(String, String),
     #[error("a token with the label `{0}` already exists")]
     LabelTaken(String),
     #[error("cannot write `{path}`")]
@@ -279,6 +281,7 @@ impl PkiError {
 
             // The command line, or a file that the user wrote, is wrong.
             Self::ConsortiumId(_)
+            | Self::SharedPin(..)
             | Self::NeedsCode
             | Self::MistypedCode(_)
             | Self::Seated(_)
@@ -343,6 +346,9 @@ impl PkiError {
             Self::Token(KeyStoreError::NotFound { .. }) => "the key store has no such key; is this the right token?",
             Self::Token(KeyStoreError::Module { .. } | KeyStoreError::NoToken { .. }) => {
                 "`cresset-pki token doctor --module FILE --no-login` lists the module's tokens"
+            }
+            Self::SharedPin(..) => {
+                "omit the PIN files and let each holder type, or name a file such as `pin` that each holder's directory has"
             }
 
             // Invitations.

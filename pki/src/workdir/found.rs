@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cresset_protocol::ids::ConsortiumId;
+use cresset_token::{KeyStoreError, Pin, PinSource};
 
 use super::init::{self, KeyStoreArguments};
 use super::state::MergedInput;
@@ -13,6 +14,7 @@ use crate::error::{PacketError, PkiError, Result};
 use crate::files;
 use crate::keyholder::Keyholder;
 use crate::report::CommandReport;
+use crate::token::NewToken;
 
 /// Holds the public files. A role cannot have this name, because it has a dot.
 const PUBLIC_DIRECTORY: &str = "public.files";
@@ -23,7 +25,8 @@ pub(crate) struct FoundArguments {
     plan: PathBuf,
     #[command(flatten)]
     keys: KeyStoreArguments,
-    /// Where to write one directory for each key holder. Name it again to resume an interrupted founding.
+    /// Where to write one directory for each key holder. Name it again to resume an interrupted founding. Each holder's
+    /// --pin-file and --so-pin-file are read from that directory.
     #[arg(long, short, value_name = "DIRECTORY")]
     out: PathBuf,
 }
@@ -31,12 +34,13 @@ pub(crate) struct FoundArguments {
 pub(crate) fn found_consortium(arguments: &FoundArguments) -> Result<CommandReport> {
     // A working directory is always the current one, so this visits each, and needs paths that hold in all.
     let out = files::make_absolute(&arguments.out)?;
-    let keys = arguments.keys.with_absolute_paths()?;
+    let keys = &arguments.keys;
     let public = out.join(PUBLIC_DIRECTORY);
     let roles = ceremony::begin_or_resume(&arguments.plan, &public)?;
+    check_pins_differ(&out, &roles, &keys.new)?;
 
     // Some modules cannot initialise a token while another is in use, so nobody logs in yet.
-    let prepare = |role: &str| prepare_holder(&out, role, &keys);
+    let prepare = |role: &str| prepare_holder(&out, role, keys);
     let officers = roles.iter().map(|role| prepare(role)).collect::<Result<Vec<_>>>()?;
     let issuing = prepare(ISSUING)?;
     let root = prepare(ROOT)?;
@@ -46,15 +50,23 @@ pub(crate) fn found_consortium(arguments: &FoundArguments) -> Result<CommandRepo
         hand_out_founding(holder, &public, &consortium)?;
     }
 
-    if keys.has_pin_file() {
-        eprintln!(
-            "warning: all tokens have the same PIN, and each {HOLDER_FILE} names its file on this machine. Each holder must \
-             change the PIN, and set `source = \"prompt\"` or their own file there."
-        );
-    }
-
     let out = files::quote_path(&arguments.out);
     Ok(report.with_line(format!("Give each key holder their token and their directory from {out}, and keep no copy.")))
+}
+
+/// Whoever knows the PIN of another holder's token, or the SO PIN that resets it, can sign as both.
+fn check_pins_differ(out: &Path, officers: &[String], token: &NewToken) -> Result<()> {
+    let mut known: Vec<(&str, Pin)> = Vec::new();
+    for role in officers.iter().map(String::as_str).chain([ISSUING, ROOT]) {
+        for file in token.pin_file.iter().chain(&token.so_pin_file) {
+            let pin = PinSource::file(out.join(role).join(file)).read(role).map_err(KeyStoreError::from)?;
+            if let Some((other, _)) = known.iter().find(|(other, theirs)| *other != role && theirs.is_same_as(&pin)) {
+                return Err(PkiError::SharedPin((*other).to_owned(), role.to_owned()));
+            }
+            known.push((role, pin));
+        }
+    }
+    Ok(())
 }
 
 fn prepare_holder(out: &Path, role: &str, keys: &KeyStoreArguments) -> Result<Keyholder> {

@@ -59,27 +59,13 @@ pub(super) struct KeyStoreArguments {
     #[arg(skip)]
     label: Option<String>,
     #[command(flatten)]
-    new: NewToken,
+    pub(super) new: NewToken,
     /// Device profile: a name, or the absolute path of a file.
     #[arg(long, requires = "module")]
     profile: Option<String>,
     /// Keep the keys in files instead of on a token. For trials only.
     #[arg(long)]
     key_files: bool,
-}
-
-impl KeyStoreArguments {
-    pub(super) fn with_absolute_paths(&self) -> Result<Self> {
-        let mut keys = self.clone();
-        for path in [&mut keys.new.pin_file, &mut keys.new.so_pin_file].into_iter().flatten() {
-            *path = files::make_absolute(path)?;
-        }
-        Ok(keys)
-    }
-
-    pub(super) fn has_pin_file(&self) -> bool {
-        self.module.is_some() && self.new.pin_file.is_some()
-    }
 }
 
 /// Runs `cresset-pki init`, which sets up the current directory for one key holder of a consortium: an officer, who

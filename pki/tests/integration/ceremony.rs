@@ -1,9 +1,12 @@
 //! The founding ceremony, step by step, and each way in which a step can be wrong.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use assert_cmd::Command;
 use tempfile::TempDir;
+
+use crate::support::Consortium;
 
 const OFFICERS: [&str; 3] = ["officer-1", "officer-2", "officer-3"];
 
@@ -183,4 +186,28 @@ fn a_ceremony_that_broke_off_goes_on() {
     let found = format!("{found} --officer officer-2.d/holder.toml");
     ceremony.refuse(&found, 0, "Founded `Test`");
     ceremony.refuse(&found, 1, "already exists");
+}
+
+#[test]
+fn founders_cannot_share_a_pin() {
+    let consortium = Consortium::empty();
+    fs::write(consortium.path("plan.toml"), "name = \"Test\"\nofficers = [\"officer-1\"]\ndesk = \"manual\"\n")
+        .unwrap();
+    let write_pin = |name: &str, pin: &str| {
+        let path = consortium.path(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, pin).unwrap();
+        fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
+    };
+    for role in ["officer-1", "issuing", "root"] {
+        write_pin(&format!("out/{role}/pin"), &format!("pin of {role}"));
+    }
+    write_pin("out/shared", "everybody knows this");
+
+    let found = |options: &str, code| consortium.run(&format!("found plan.toml --key-files --out out {options}"), code);
+    assert!(found("--pin-file ../shared", 2).contains("`officer-1` and `issuing` would have the same PIN"));
+    assert!(found("--pin-file pin --so-pin-file ../shared", 2).contains("the same PIN"));
+    assert!(!consortium.path("out/officer-1/holder.toml").exists());
+
+    assert!(found("--pin-file pin --so-pin-file pin", 0).contains("Founded"));
 }
