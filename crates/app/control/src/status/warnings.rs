@@ -109,7 +109,7 @@ impl StatusService {
         let conflicts = self.log.membership.list_roster_conflicts();
         warnings.extend(conflicts.iter().map(|conflict| format!("{conflict}; {ROSTER_CONFLICT_REMEDY}")));
         warnings.extend(orders::list_restriction_warnings(&snapshot, &self.log.me));
-        warnings.extend(snapshot.roster.hubs().iter().filter_map(|hub| self.describe_frozen_log(hub)));
+        warnings.extend(snapshot.roster.hubs().iter().filter_map(|hub| self.describe_ended_log(hub)));
 
         // Next is what may keep this hub from signing, publishing or receiving.
         if let Some(trouble) = self.describe_token_problem()
@@ -142,14 +142,20 @@ impl StatusService {
         warnings
     }
 
-    /// Warns if a hub's log is frozen because it has forked.
-    fn describe_frozen_log(&self, hub: &HubEntry) -> Option<String> {
+    /// Warns if a hub's log is frozen because it has forked, or closed while the roster still lists it as a member.
+    fn describe_ended_log(&self, hub: &HubEntry) -> Option<String> {
         let log = hub.current_log()?;
-        let MirroredLogStatus::Frozen(_) = replicate::mirrored_log_status(&self.log, &log.id, None) else {
-            return None;
-        };
-        let origin = &log.origin;
-        Some(format!("{origin} signed two histories and is frozen; `cresset audit evidence` has the proof"))
+        match replicate::mirrored_log_status(&self.log, &log.id, None) {
+            MirroredLogStatus::Frozen(_) => Some(format!(
+                "{} signed two histories and is frozen; `cresset audit evidence` has the proof",
+                log.origin
+            )),
+            MirroredLogStatus::Closed if hub.id != self.log.me && hub.status.in_standing() => Some(format!(
+                "{} has left the consortium, but can be addressed until the officers record that; tell them",
+                hub.domain
+            )),
+            _ => None,
+        }
     }
 
     /// Warns if the roster lists values for this hub that are not its own.
