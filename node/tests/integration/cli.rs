@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 
 use assert_cmd::Command;
 use cresset_crypto::Verifier;
-use cresset_protocol::ids::{ConsortiumId, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, Country, UnixSeconds};
 use cresset_protocol::membership::enrolment::EnrolmentRequest;
+use cresset_protocol::membership::invitation::{Invitation, InvitationTerms};
 
 const CONSORTIUM: &str = "0101010101010101010101010101010101010101010101010101010101010101";
 
@@ -249,6 +250,41 @@ fn a_request_proves_every_key_and_can_be_made_again() {
     let recovery_file = fs::read_to_string(hub.path("recovery.key")).unwrap();
     assert_eq!(recovery_file.matches("encryption key of period").count(), 12);
     assert!(is_private(&hub.path("recovery.key")) && is_private(&hub.path("data/keys/manifest.cbor")));
+}
+
+#[test]
+fn a_repeated_join_keeps_its_request_and_code() {
+    let hub = Hub::new();
+    let terms = InvitationTerms {
+        consortium: ConsortiumId([1; 32]),
+        domain: "at.hub.example".to_owned(),
+        country: Country::parse("AT").unwrap(),
+        designation: [2; 32],
+        created: now(),
+        desk: None,
+    };
+    let join = |secret: u8, options: &str, code| {
+        let invitation = Invitation { terms: terms.clone(), secret: [secret; _] };
+        let arguments =
+            format!("hub join {invitation} --consortium {CONSORTIUM} --recovery-key-out recovery.key {options}");
+        hub.run(&Vec::from_iter(arguments.split_whitespace()), code)
+    };
+    let read = |name: &str| fs::read(hub.path(name)).unwrap();
+
+    let (printed, _) = join(1, "--endpoint at.hub.example:7443 -o request", 0);
+    assert!(printed.starts_with("Your code: "), "{printed}");
+    let request = read("request");
+
+    // The operator has taken the recovery file offline, and lost the request.
+    fs::remove_file(hub.path("recovery.key")).unwrap();
+    fs::remove_file(hub.path("request")).unwrap();
+    assert_eq!(join(1, "-o request", 0).0, printed);
+    assert_eq!(read("request"), request);
+    assert!(!hub.path("recovery.key").exists());
+
+    let (_, refusal) = join(1, "--endpoint other.example:7443 -o request", 2);
+    assert!(refusal.contains("has answered the invitation already"), "{refusal}");
+    assert_ne!(join(2, "--endpoint other.example:7443 -o request", 0).0, printed);
 }
 
 #[test]
