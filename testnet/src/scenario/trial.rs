@@ -82,8 +82,12 @@ fn test_misp(user: &User<'_>) -> Result<()> {
 }
 
 fn test_endings(user: &User<'_>) -> Result<()> {
-    run_expecting_exit_codes(&mut user.trial(&["events", "--to", "FR"]), &[FAILURE])?;
-    user.check_nothing_remains()?;
+    // The first is refused before the hubs start, and the second by our hub.
+    for (to, cause) in [("FR", "add it to --partners"), ("hub.example", "hub.example")] {
+        let output = run_expecting_exit_codes(&mut user.trial(&["events", "--to", to]), &[FAILURE])?;
+        ensure!(String::from_utf8(output.stderr)?.contains(cause), "the error for {to} lacks `{cause}`");
+        user.check_nothing_remains()?;
+    }
 
     for signal in [Signal::INT, Signal::KILL] {
         let mut trial = user.trial(&["events"]).stdout(Stdio::piped()).process_group(0).spawn()?;

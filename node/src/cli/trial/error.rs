@@ -19,6 +19,8 @@ pub(crate) enum TrialError {
     Program(PathBuf, #[source] io::Error),
     #[error("the trial's hubs did not start: {0}")]
     Startup(String),
+    #[error("--to names `{0}`, which has no stand-in")]
+    NoPartner(String),
     #[error("the trial's hub has not adopted the policy")]
     Policy,
     #[error("cannot find the MISP server")]
@@ -43,6 +45,7 @@ impl TrialError {
     pub(crate) fn hint(&self) -> Option<&'static str> {
         Some(match self {
             Self::Program(..) => "install all of Cresset's programs into one directory",
+            Self::NoPartner(_) => "add it to --partners",
             Self::Policy => "correct it; `cresset policy check` finds its mistakes without a trial",
             Self::MispAddress(_) => {
                 "give --misp the address that your browser shows, such as https://misp.cert.example"

@@ -48,6 +48,7 @@ struct TrialResult {
 pub(super) fn run_trial(arguments: &TrialArguments, output: Output) -> Result<ExitCode, TrialError> {
     // Mistakes in the arguments show before any hub starts.
     arguments.policy.as_deref().map(PolicySourceText::read).transpose().map_err(CommandError::from)?;
+    check_recipients_are_partners(arguments)?;
     let source = Source::open(arguments)?;
     fs::create_dir_all(&arguments.out).map_err(|error| CommandError::file_error(&arguments.out, error))?;
 
@@ -73,6 +74,15 @@ pub(super) fn run_trial(arguments: &TrialArguments, output: Output) -> Result<Ex
         }
         Ok(ExitCode::Ok)
     })
+}
+
+/// Checks the country codes of `--to`. The hub knows the other ways to name recipients.
+fn check_recipients_are_partners(arguments: &TrialArguments) -> Result<(), TrialError> {
+    let is_partner = |code: &str| arguments.partners.iter().any(|partner| partner.eq_ignore_ascii_case(code));
+    match arguments.to.iter().flat_map(|to| to.split(',')).find(|name| name.len() == 2 && !is_partner(name)) {
+        Some(code) => Err(TrialError::NoPartner(code.to_owned())),
+        None => Ok(()),
+    }
 }
 
 enum Source {
