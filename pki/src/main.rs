@@ -12,13 +12,13 @@ mod ceremony;
 mod certificate;
 mod clock;
 mod crl;
-mod desk;
 mod error;
 mod fetch;
 mod fetched;
 mod files;
 mod inspect;
 mod issuing;
+mod issuing_service;
 mod keyholder;
 mod membership;
 mod offer;
@@ -40,10 +40,10 @@ use cresset_cli::HelpLayout;
 use associate::AssociateCommand;
 use ceremony::CeremonyCommand;
 use crl::CrlArguments;
-use desk::IssuingServiceArguments;
 use error::Result;
 use inspect::InspectArguments;
 use issuing::{IssueArguments, IssuingCommand};
+use issuing_service::IssuingServiceArguments;
 use offer::OfficerCommand;
 use policy::PolicyCommand;
 use report::CommandReport;
@@ -112,7 +112,7 @@ fn dispatch_command(cli: &Cli, workdir: Option<&Workdir>) -> Result<CommandRepor
         Command::Issuing(command) => issuing::run_issuing_command(command),
         Command::Root(command) => root::run_root_replacement_step(command),
         Command::Crl(arguments) => crl::revoke_certificates_and_issue_crl(arguments),
-        Command::Desk(arguments) => desk::run_issuing_service(arguments),
+        Command::Desk(arguments) => issuing_service::run_issuing_service(arguments),
 
         // Changes to membership and policy.
         Command::Roster(command) => {

@@ -338,7 +338,7 @@ pub(crate) struct EnrolFinishArguments {
 
 /// Runs `cresset hub enrol finish`, the last step of joining a consortium. Installs the welcome bundle, which holds the
 /// hub's certificate and the signed member list (roster). The bundle comes from a file, or is fetched from the
-/// certificate authority's online service (the desk). Works whether or not the hub is running.
+/// issuing service. Works whether or not the hub is running.
 pub(super) fn finish_enrolment(config: &Config, arguments: &EnrolFinishArguments, output: Output) -> NodeCommandResult {
     let data_dir = DataDir::from_backend(&storage::open_for_reading(&config.hub)?, &config.hub);
     load_required_consortium_id(&data_dir)?;
@@ -450,7 +450,7 @@ pub(crate) fn download_welcome_bundle(
     address: &str,
     mut take_old_rosters: impl FnMut(Vec<SignedRoster>) -> Result<(), NodeError>,
 ) -> Result<Vec<u8>, NodeError> {
-    let failed = |source| NodeError::Desk { address: address.to_owned(), source };
+    let failed = |source| NodeError::Welcome { address: address.to_owned(), source };
     let client = DeskClient::new(address, &config.hub.network).map_err(failed)?;
     let request = build_certificate_request(
         keys,

@@ -101,7 +101,7 @@ pub(crate) enum NodeError {
     #[error(transparent)]
     Languages(#[from] cresset_messages::CatalogueError),
     #[error("cannot get the welcome bundle from `{address}`")]
-    Desk { address: String, source: DeskError },
+    Welcome { address: String, source: DeskError },
     #[error(transparent)]
     Invitation(#[from] InvitationError),
     #[error("the invitation is to another consortium than that of --consortium, so it may be forged")]
@@ -189,7 +189,7 @@ impl NodeError {
             Self::Invitation(_) | Self::NoIssuingService | Self::CodeNotConfirmed => ExitCode::Usage,
             Self::InvitationAnswered => ExitCode::Usage,
             Self::ForeignInvitation => ExitCode::Integrity,
-            Self::RecoveryKeyKept(_) | Self::Desk { source: DeskError::Address, .. } => ExitCode::Usage,
+            Self::RecoveryKeyKept(_) | Self::Welcome { source: DeskError::Address, .. } => ExitCode::Usage,
             Self::Storage(
                 StorageError::NoDatabase
                 | StorageError::NoGateway
@@ -275,11 +275,11 @@ impl NodeError {
             }
             Self::KeyStore(_) => "`cresset doctor` checks the token step by step",
 
-            // Setting up and joining the consortium. The desk is the online service that issues certificates.
-            Self::Desk { source: DeskError::Rejected { .. }, .. } => {
+            // Setting up and joining the consortium.
+            Self::Welcome { source: DeskError::Rejected { .. }, .. } => {
                 "try again when the officers have signed the roster and a running hub or the issuing CA has it"
             }
-            Self::Desk { .. } => "check the address and [network] proxy, or ask the issuing CA for a file",
+            Self::Welcome { .. } => "check the address and [network] proxy, or ask the issuing CA for a file",
             Self::Join { source: DeskError::Rejected { status: 403, .. }, .. } => return None,
             Self::Join { .. } => "check [network] proxy and the firewall, and repeat the command; or add --out FILE",
             Self::NoIssuingService => "repeat the command with --consortium ID and --out FILE, and send that file",

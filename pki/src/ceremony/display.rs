@@ -30,7 +30,7 @@ pub(super) fn describe_draft(draft: &CeremonyDraft) -> Vec<String> {
         format!("  issuing CA     {}", HEXLOWER.encode(&Sha256::digest(&draft.issuing))),
         format!("  issued         {}", clock::format_time(body.issued)),
         format!("  expires        {}", clock::format_time(body.expires)),
-        format!("  desk           {}", renewal.map_or_else(|| "not chosen".to_owned(), |desk| desk.to_string())),
+        format!("  desk           {}", renewal.map_or_else(|| "not chosen".to_owned(), |renewal| renewal.to_string())),
         format!("  wire version   {}", body.versions.min),
         format!("  quorum         {} of {} officers", body.quorum, body.officers.len()),
         format!("  withstands     {}", describe_stolen_key_tolerance(body.quorum as usize, body.officers.len())),
@@ -156,7 +156,7 @@ pub(crate) fn inspect_plan(bytes: &[u8]) -> InspectResult {
         format!("            withstands {}", describe_stolen_key_tolerance(plan.quorum as usize, plan.officers.len())),
         format!("  validity  {} days", plan.days),
         format!("  wire      version {}", plan.wire_version.unwrap_or(WIRE_VERSION)),
-        format!("  desk      {}", plan.renewal.map_or_else(|| "not chosen".to_owned(), |desk| desk.to_string())),
+        format!("  desk      {}", plan.renewal.map_or_else(|| "not chosen".to_owned(), |renewal| renewal.to_string())),
     ];
     Ok(Some(("ceremony-plan", lines)))
 }

@@ -209,7 +209,7 @@ impl CeremonyPlan {
             return Err(invalid_value_error("validity in days", file.days));
         }
 
-        // How hubs renew their certificates: at an online service (the desk), or by hand. This may be left open.
+        // How hubs renew their certificates: at the issuing service, or by hand. This may be left open.
         let renewal = match &file.desk {
             Some(desk) => Some(desk.parse().map_err(|_| invalid_value_error("desk (HOST:PORT or `manual`)", desk))?),
             None => None,

@@ -15,9 +15,9 @@ use super::Workdir;
 use super::inbox::Inbox;
 use super::state::{ConsortiumState, MergedInput, load_saved_packet};
 use crate::ceremony::{self, ISSUING};
-use crate::desk::client::ServiceClient;
 use crate::error::{PkiError, Result};
 use crate::fetched::Fetched;
+use crate::issuing_service::client::ServiceClient;
 use crate::keyholder::{self, Keyholder};
 use crate::{clock, files, report};
 

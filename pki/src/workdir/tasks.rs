@@ -242,7 +242,6 @@ impl TaskOverview {
         let roster = state.roster();
         let is_issuing = workdir.role == ISSUING;
         let issuing = vec![ISSUING.to_owned()];
-        let desk = roster.extensions().desk();
 
         if !state.new_root.offers.is_empty() {
             self.add_task("a new root is offered".to_owned(), vec![OLD_ROOT.to_owned()], Some(CONTINUE));
@@ -260,12 +259,12 @@ impl TaskOverview {
         }
 
         // Remind the issuing CA of its service until the first hub has joined.
-        if let Some(desk) = desk
+        if let Some(address) = roster.extensions().desk()
             && is_issuing
             && roster.hubs().is_empty()
         {
             let what =
-                format!("hubs will renew their certificates at {desk}: start the issuing service, unless it runs");
+                format!("hubs will renew their certificates at {address}: start the issuing service, unless it runs");
             self.add_task(what, issuing, Some("systemctl enable --now cresset-desk"));
         }
 
@@ -279,8 +278,7 @@ impl TaskOverview {
         let roster = state.roster();
         let is_issuing = workdir.role == ISSUING;
 
-        // The desk is an online service from which hubs fetch certificates by themselves.
-        let has_desk = roster.extensions().desk().is_some();
+        let has_service = roster.extensions().desk().is_some();
 
         for hub in roster.active_hubs() {
             let domain = &hub.domain;
@@ -295,7 +293,7 @@ impl TaskOverview {
             } else if is_issuing && !has_certificate {
                 // The member list has only the hash of the hub's key. Without the hub's request, the CA has no key
                 // to certify.
-                let remedy = if has_desk { ", or let it run `cresset hub enrol finish --desk`" } else { "" };
+                let remedy = if has_service { ", or let it run `cresset hub enrol finish --desk`" } else { "" };
                 self.warnings.push(format!(
                     "{domain} has no certificate, and its request is missing: pass that or an officer's packet{remedy}"
                 ));
@@ -351,9 +349,9 @@ impl TaskOverview {
 /// Whether the hub may have a certificate that only the issuing CA knows of: one from the issuing service, or one
 /// inside an encrypted welcome file.
 fn may_have_unseen_certificate(state: &ConsortiumState, hub: &HubEntry) -> bool {
-    let has_desk = state.roster().extensions().desk().is_some();
+    let has_service = state.roster().extensions().desk().is_some();
     let has_only_welcome = state.certificates.newest_for_hub(hub).is_none() && state.pending.welcomed.contains(&hub.id);
-    has_desk || has_only_welcome
+    has_service || has_only_welcome
 }
 
 fn format_path_in_parentheses(path: Option<&Path>) -> String {

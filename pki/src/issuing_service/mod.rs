@@ -105,13 +105,13 @@ struct Server {
 
 type Client = ConnectInfo<SocketAddr>;
 
-/// Runs the HTTP service (the desk) at which hubs get and renew their certificates, and exchange versions of the
+/// Runs the HTTP service at which hubs get and renew their certificates, and exchange versions of the
 /// signed member list (roster). Serves at `address` until SIGINT or SIGTERM, and then lets open requests finish.
 async fn serve(service: IssuingService, address: SocketAddr) -> io::Result<()> {
     let listener = ConnectionLimitListener::listen(address).await?;
     let mut interrupted = signal(SignalKind::interrupt())?;
     let mut terminated = signal(SignalKind::terminate())?;
-    tracing::info!(address = %Listener::local_addr(&listener)?, "the issuing desk is open");
+    tracing::info!(address = %Listener::local_addr(&listener)?, "the issuing service listens");
 
     // Limit how many requests are processed, and how many rosters are uploaded, at the same time.
     let server = Server {
