@@ -230,7 +230,8 @@ impl Features {
 
     pub(crate) fn build_console_services(&self, node: &Node) -> ConsoleServices {
         let block_lists = self.block_lists.clone();
-        let (pending, room) = (node.pending.clone(), self.room.clone());
+        let pending = node.pending.clone();
+        let room = self.room.clone();
         let operations =
             OperatorServices::new(&node.services, &node.control, &self.context, block_lists, pending, room);
         ConsoleServices {

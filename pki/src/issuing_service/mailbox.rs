@@ -55,8 +55,14 @@ impl Mailbox {
 
         let chain = rosters.refresh_and_get_chain();
         let parts = OpenParts::from_unverified(stored.parts(), &chain);
-        let (last_calls, last_renewals) = Default::default();
-        let state = State { saved: parts.digests(), parts, chain, verified: clock::now(), last_calls, last_renewals };
+        let state = State {
+            saved: parts.digests(),
+            parts,
+            chain,
+            verified: clock::now(),
+            last_calls: BTreeMap::new(),
+            last_renewals: BTreeMap::new(),
+        };
         Self { path, rosters, state: Mutex::new(state) }
     }
 

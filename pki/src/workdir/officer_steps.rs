@@ -418,8 +418,9 @@ impl ProposalBuilder<'_> {
             let before = self.body.clone();
             self.apply_draft_change_if_valid(&request.applicant.display_name(), changed)?;
             if self.body != before {
-                let roles = request.approver_roles().into_iter().filter(|_| !request.is_code_confirmed);
-                approvers.push((request.applicant.name().to_owned(), roles.map(str::to_owned).collect()));
+                // Those who sign for an invited hub are its approvers.
+                let roles = if request.is_code_confirmed { BTreeSet::new() } else { request.approver_roles() };
+                approvers.push((request.applicant.name().to_owned(), roles.into_iter().map(str::to_owned).collect()));
             }
         }
         Ok(approvers)

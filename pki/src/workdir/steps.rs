@@ -270,7 +270,8 @@ fn can_reach_hubs_through_service(previous: &VerifiedRoster, roster: &VerifiedRo
         roster.is_active(&old.id) && roster.hub(&old.id).is_some_and(keeps_keys)
     });
 
-    let (old, new) = (previous.body(), roster.body());
+    let old = previous.body();
+    let new = roster.body();
     keeps_hubs
         && old.officers.iter().all(|officer| new.officers.contains(officer))
         && old.associates.iter().all(|associate| new.associates.contains(associate))

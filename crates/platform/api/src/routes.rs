@@ -130,7 +130,8 @@ fn respond(response: impl Serialize) -> Result<HttpResponse, ApiError> {
 }
 
 fn mount(router: Router, route: Route, handler: Handler) -> Router {
-    let (path, shape) = (route.path.clone(), route.shape);
+    let path = route.path.clone();
+    let shape = route.shape;
     let serve = move |Extension(context), caller, Path(placeholders), request: HttpRequest| {
         let (head, body) = request.into_parts();
         serve(route, handler, Call { caller, context, head, body, placeholders, upload_permit: None })

@@ -61,8 +61,14 @@ struct Reason {
 
 impl<'a> Findings<'a> {
     pub(super) fn new(arguments: &'a TrialArguments) -> Self {
-        let (received, reasons, totals) = Default::default();
-        Self { arguments, misp_section: None, totals, tlp: Tlp::Clear, received, reasons }
+        Self {
+            arguments,
+            misp_section: None,
+            totals: Totals::default(),
+            tlp: Tlp::Clear,
+            received: BTreeMap::new(),
+            reasons: BTreeMap::new(),
+        }
     }
 
     pub(super) fn add_object(&mut self, title: &str, object: &PublishedObject) {

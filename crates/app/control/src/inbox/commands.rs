@@ -105,7 +105,8 @@ pub fn run_inbox_command(client: &ControlClient, arguments: &InboxArguments, out
         output.print_success(&client.call(super::LIST, &query)?, |inbox| render_inbox(inbox, &query))
     };
     let decide = |verdict, decision: &DecisionArguments, answer, recipients| {
-        let (items, reason) = (decision.items.clone(), decision.reason.clone());
+        let items = decision.items.clone();
+        let reason = decision.reason.clone();
         let request = InboxDecision { verdict, items, reason, answer, recipients };
         send_decision(client, &AccountScopedRequest { account: arguments.account.clone(), request }, output)
     };

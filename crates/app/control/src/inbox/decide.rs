@@ -214,7 +214,8 @@ impl WaitingRoom {
         (_, case): &Entry,
         item: &WorkItem,
     ) -> ItemResult {
-        let (id, reason) = (item.number(), decision.reason.clone());
+        let id = item.number();
+        let reason = decision.reason.clone();
         let Recipients { to, group } = decision.recipients.clone();
         let user = Caller { uid: Some(decider.user) };
         // What is published may need a second person, who must differ from this one.

@@ -259,9 +259,10 @@ impl WorkQueue {
     }
 
     fn find_item(&self, reader: &Reader<'_>, id: &str) -> Result<Option<WorkItem>, ServiceError> {
-        let Some(tallied) = self.find_source(id).filter(|_| !self.sources_for(reader).is_empty()) else {
+        if self.sources_for(reader).is_empty() {
             return Ok(None);
-        };
+        }
+        let Some(tallied) = self.find_source(id) else { return Ok(None) };
         tallied.source.find_work(reader, id)?.map(|item| self.apply_read_mark(reader, item)).transpose()
     }
 
