@@ -15,7 +15,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -126,10 +126,10 @@ async fn serve(service: IssuingService, address: SocketAddr) -> io::Result<()> {
             post_large(ROSTER_FRAME_BYTES_MAX, |service, file| service.accept_rosters(file).map(|()| Vec::new())),
         )
         // A download is a POST, because the hub sends a request that identifies it.
-        .route("/v1/rosters/{version}", post(handle_roster_download))
+        .route("/v1/rosters/{version}", post_for_version(IssuingService::authenticate_and_encode_rosters))
         .route("/v1/certificate", post_small(IssuingService::issue_certificates))
         .route("/v1/welcome", post_small(|service, request| service.issue_welcome_bundle(RosterVersion(0), request)))
-        .route("/v1/welcome/{version}", post(handle_partial_welcome_request))
+        .route("/v1/welcome/{version}", post_for_version(IssuingService::issue_welcome_bundle))
         .route("/v1/crl", get(serve_revocation_list))
         .route("/v1/exchange", post_large(MESSAGE_BYTES_MAX, IssuingService::exchange_with_officer))
         .route("/v1/join", post_small(|service, message| service.mailbox.join(message)))
@@ -180,27 +180,12 @@ fn post_large(bytes_max: usize, task: Task) -> MethodRouter<Server> {
     })
 }
 
-async fn handle_roster_download(
-    State(server): State<Server>,
-    client: Client,
-    Path(version): Path<u64>,
-    body: Body,
-) -> Response {
-    let read = move |service: &IssuingService, request: &[u8]| {
-        service.authenticate_and_encode_rosters(RosterVersion(version), request)
-    };
-    server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, read).await
-}
-
-async fn handle_partial_welcome_request(
-    State(server): State<Server>,
-    client: Client,
-    Path(first): Path<u64>,
-    body: Body,
-) -> Response {
-    let issue =
-        move |service: &IssuingService, request: &[u8]| service.issue_welcome_bundle(RosterVersion(first), request);
-    server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, issue).await
+/// A route for a small request whose path ends in a roster version.
+fn post_for_version(task: fn(&IssuingService, RosterVersion, &[u8]) -> Result<Vec<u8>>) -> MethodRouter<Server> {
+    post(move |State(server): State<Server>, client: Client, Path(version): Path<u64>, body: Body| async move {
+        let run = move |service: &IssuingService, request: &[u8]| task(service, RosterVersion(version), request);
+        server.read_body_and_respond(client, body, ENROLMENT_BYTES_MAX, run).await
+    })
 }
 
 impl Server {
@@ -272,28 +257,28 @@ const LIFE: Duration = Duration::from_secs(120);
 struct ConnectionLimitListener {
     listener: TcpListener,
     connection_permits: Arc<Semaphore>,
-    sources: ConnectionsPerAddress,
+    source_permits: BTreeMap<IpAddr, Arc<Semaphore>>,
 }
-
-#[derive(Clone, Default)]
-struct ConnectionsPerAddress(Arc<Mutex<BTreeMap<IpAddr, usize>>>);
 
 /// A connection whose I/O fails once its lifetime is over.
 struct DeadlineConnection {
     stream: TcpStream,
     deadline: Pin<Box<Sleep>>,
-    _counted: ConnectionCountGuard,
-    _place: OwnedSemaphorePermit,
+    _permits: [OwnedSemaphorePermit; 2],
 }
-
-/// One connection counted against its address until dropped.
-struct ConnectionCountGuard(ConnectionsPerAddress, IpAddr);
 
 impl ConnectionLimitListener {
     async fn listen(address: SocketAddr) -> io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
-        let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        Ok(Self { listener, connection_permits: places, sources: ConnectionsPerAddress::default() })
+        let connection_permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        Ok(Self { listener, connection_permits, source_permits: BTreeMap::new() })
+    }
+
+    /// Returns nothing if the address has too many connections. Addresses without any are forgotten.
+    fn try_acquire_source_permit(&mut self, source: IpAddr) -> Option<OwnedSemaphorePermit> {
+        self.source_permits.retain(|_, permits| permits.available_permits() < PER_SOURCE_MAX);
+        let permits = self.source_permits.entry(source).or_insert_with(|| Arc::new(Semaphore::new(PER_SOURCE_MAX)));
+        permits.clone().try_acquire_owned().ok()
     }
 }
 
@@ -304,43 +289,19 @@ impl Listener for ConnectionLimitListener {
     async fn accept(&mut self) -> (DeadlineConnection, SocketAddr) {
         loop {
             // The semaphore is never closed, so this cannot fail.
-            let Ok(place) = self.connection_permits.clone().acquire_owned().await else {
+            let Ok(permit) = self.connection_permits.clone().acquire_owned().await else {
                 return std::future::pending().await;
             };
             let (stream, from) = Listener::accept(&mut self.listener).await;
-            if let Some(counted) = self.sources.try_add_connection(from.ip()) {
-                let end = Box::pin(tokio::time::sleep(LIFE));
-                return (DeadlineConnection { stream, deadline: end, _counted: counted, _place: place }, from);
+            if let Some(source_permit) = self.try_acquire_source_permit(from.ip()) {
+                let deadline = Box::pin(tokio::time::sleep(LIFE));
+                return (DeadlineConnection { stream, deadline, _permits: [permit, source_permit] }, from);
             }
         }
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
-    }
-}
-
-impl ConnectionsPerAddress {
-    fn try_add_connection(&self, source: IpAddr) -> Option<ConnectionCountGuard> {
-        let mut sources = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let count = sources.entry(source).or_default();
-        if *count >= PER_SOURCE_MAX {
-            return None;
-        }
-        *count += 1;
-        Some(ConnectionCountGuard(self.clone(), source))
-    }
-}
-
-impl Drop for ConnectionCountGuard {
-    fn drop(&mut self) {
-        let mut sources = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(count) = sources.get_mut(&self.1) {
-            *count -= 1;
-            if *count == 0 {
-                sources.remove(&self.1);
-            }
-        }
     }
 }
 
