@@ -122,11 +122,11 @@ fn renew_keys(holders: &KeyHolders, _: &Call, request: KeyRenewalRequest) -> Res
     };
 
     // No roster lists the keys for transfers and for CSAF, so they change now.
-    let transfer_key = match transfers.service() {
+    let transfer_key = match transfers.get() {
         Some(transfers) if options.after_leak && transfers.has_key()? => Some(transfers.replace_key()?),
         _ => None,
     };
-    let csaf_key = match csaf.key() {
+    let csaf_key = match csaf.get() {
         Some(key) if options.after_leak && key.exists()? => Some(key.replace()?),
         _ => None,
     };

@@ -323,19 +323,33 @@ mod log_status {
 /// How many accounts a warning names.
 const ACCOUNTS_NAMED_MAX: usize = 20;
 
-/// The accounts of a running hub. The reference is weak, because they keep the database open.
-#[derive(Default)]
-pub struct AccountMonitor(Mutex<Weak<Accounts>>);
+/// Refers to a service that starts after the status service. The reference is weak, because services keep the database open.
+pub struct WeakMonitor<T>(Mutex<Weak<T>>);
 
-impl AccountMonitor {
-    /// Reports on these accounts for as long as they live.
-    pub fn register(&self, accounts: &Arc<Accounts>) {
-        *self.0.lock() = Arc::downgrade(accounts);
+impl<T> Default for WeakMonitor<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T> WeakMonitor<T> {
+    /// Reports on this service for as long as it lives.
+    pub fn register(&self, service: &Arc<T>) {
+        *self.0.lock() = Arc::downgrade(service);
     }
 
+    pub(crate) fn get(&self) -> Option<Arc<T>> {
+        self.0.lock().upgrade()
+    }
+}
+
+/// The accounts of a running hub.
+pub type AccountMonitor = WeakMonitor<Accounts>;
+
+impl AccountMonitor {
     /// Names the constituents that cannot see their own victims.
     pub(super) fn describe_missing_assets(&self) -> Option<String> {
-        let accounts = self.0.lock().upgrade()?.snapshot();
+        let accounts = self.get()?.snapshot();
         let mut lacking = accounts.all().filter(|account| account.needs_assets());
         let named = lacking.by_ref().take(ACCOUNTS_NAMED_MAX);
         let mut names = Vec::from_iter(named.map(|account| escape_untrusted(&account.name)));
@@ -350,17 +364,12 @@ impl AccountMonitor {
     }
 }
 
-/// The block lists of a running hub, for status and metrics. The reference is weak, because they keep the database open.
-#[derive(Default)]
-pub struct BlockListMonitor(Mutex<Weak<BlockLists>>);
+/// The block lists of a running hub, for status and metrics.
+pub type BlockListMonitor = WeakMonitor<BlockLists>;
 
 impl BlockListMonitor {
-    pub fn register(&self, lists: &Arc<BlockLists>) {
-        *self.0.lock() = Arc::downgrade(lists);
-    }
-
     pub fn waiting_sources(&self) -> Vec<SourceStatus> {
-        self.0.lock().upgrade().map_or_default(|lists| lists.waiting_sources())
+        self.get().map_or_default(|lists| lists.waiting_sources())
     }
 
     pub(crate) fn list_growth_warnings(&self) -> Vec<String> {
@@ -371,48 +380,28 @@ impl BlockListMonitor {
     }
 }
 
-/// The CSAF provider's key, for its deadline and for a renewal. The reference is weak, because it keeps the database open.
-#[derive(Default)]
-pub struct CsafKeyMonitor(Mutex<Weak<ProviderKey>>);
+/// The CSAF provider's key, for its deadline and for a renewal.
+pub type CsafKeyMonitor = WeakMonitor<ProviderKey>;
 
 impl CsafKeyMonitor {
-    /// Reports on this key for as long as it lives.
-    pub fn register(&self, key: &Arc<ProviderKey>) {
-        *self.0.lock() = Arc::downgrade(key);
-    }
-
-    pub(crate) fn key(&self) -> Option<Arc<ProviderKey>> {
-        self.0.lock().upgrade()
-    }
-
     /// When the key must be replaced, if the hub has one.
     pub(super) fn find_deadline(&self) -> Option<Deadline> {
-        Deadline::from_key_start(DeadlineKind::CsafKey, "this hub", self.key()?.start()?)
+        Deadline::from_key_start(DeadlineKind::CsafKey, "this hub", self.get()?.start()?)
     }
 }
 
-/// The running transfers, for the metrics and the console. The reference is weak, because they keep the database open.
-#[derive(Default)]
-pub struct TransferMonitor(Mutex<Weak<TransferService>>);
+/// The running transfers, for the metrics and the console.
+pub type TransferMonitor = WeakMonitor<TransferService>;
 
 impl TransferMonitor {
-    /// Reports on these transfers for as long as they live.
-    pub fn register(&self, transfers: &Arc<TransferService>) {
-        *self.0.lock() = Arc::downgrade(transfers);
-    }
-
     /// The current status of the transfers.
     pub fn status(&self) -> TransferStatus {
-        self.service().map_or_default(|transfers| transfers.collect_status())
-    }
-
-    pub(crate) fn service(&self) -> Option<Arc<TransferService>> {
-        self.0.lock().upgrade()
+        self.get().map_or_default(|transfers| transfers.collect_status())
     }
 
     /// When the key for transfers must be replaced, if the hub has one.
     pub(super) fn find_key_deadline(&self) -> Option<Deadline> {
-        Deadline::from_key_start(DeadlineKind::TransferKey, "this hub", self.service()?.key_start()?)
+        Deadline::from_key_start(DeadlineKind::TransferKey, "this hub", self.get()?.key_start()?)
     }
 }
 
