@@ -10,7 +10,10 @@ use cresset_protocol::ids::{ConsortiumId, Country, HubId};
 use cresset_protocol::limits::ROSTER_FILE_BYTES_MAX;
 use cresset_protocol::membership::chain::ChainError;
 use cresset_protocol::membership::digest::consortium_id;
+use cresset_protocol::membership::digest::p384_spki_digest;
 use cresset_protocol::membership::packet::Packet;
+use cresset_protocol::membership::renewal::RenewalBody;
+use cresset_protocol::membership::renewal::RenewalRequest;
 use cresset_protocol::membership::roster::{HubEntry, RosterBody};
 use cresset_protocol::membership::snapshot::FindHubError;
 use cresset_protocol::membership::spoken::read_consortium_id;
@@ -98,4 +101,14 @@ pub(crate) fn find_member_id(body: &RosterBody, text: &str) -> Result<HubId> {
         (Some(_), Some(country)) => Err(FindHubError::Ambiguous(country).into()),
         _ => Ok(first.id),
     }
+}
+
+/// Whether a renewal request has keys that the officers must still list.
+pub(crate) fn has_keys_missing_from_roster(request: &RenewalRequest, body: &RenewalBody, hub: &HubEntry) -> bool {
+    let log_keys = || hub.logs.iter().flat_map(|log| &log.keys);
+    body.next_tls_key.as_ref().is_some_and(|key| !hub.tls_keys.contains(&p384_spki_digest(key)))
+        || body.log.as_ref().is_some_and(|next| !log_keys().any(|period| period.keys == next.keys))
+        || body.next_authentication_key.as_ref().is_some_and(|key| *key != hub.authentication_key)
+        || body.encryption_keys.iter().any(|key| !hub.encryption_keys.contains(key))
+        || request.next_recovery_key().is_some_and(|key| key != hub.recovery_key)
 }

@@ -10,15 +10,16 @@ use cresset_protocol::codec;
 use cresset_protocol::ids::{HubId, PolicyDigest, RosterDigest, UnixSeconds};
 use cresset_protocol::limits::{ENROLMENT_SECONDS_MAX, STATEMENT_BYTES_MAX};
 use cresset_protocol::membership::approval::{Approval, ApprovalBody, ApprovalVerdict};
-use cresset_protocol::membership::digest::{p384_spki_digest, roster_digest, roster_signing_bytes};
+use cresset_protocol::membership::digest::{roster_digest, roster_signing_bytes};
 use cresset_protocol::membership::enrolment::EnrolmentBody;
 use cresset_protocol::membership::invitation::{InvitationError, SignedInvitation};
 use cresset_protocol::membership::packet::{PacketPart, PartKind};
 use cresset_protocol::membership::proposals::{CARRIED_KINDS, PartDigest};
 use cresset_protocol::membership::renewal::{RenewalBody, RenewalError, RenewalRequest};
-use cresset_protocol::membership::roster::{HubEntry, RosterBody, RosterSignature, SignedRoster};
+use cresset_protocol::membership::roster::{RosterBody, RosterSignature, SignedRoster};
 use cresset_protocol::membership::{RosterChain, VerifiedRoster};
 
+use crate::membership::has_keys_missing_from_roster;
 use crate::request::Applicant;
 use crate::{clock, files};
 
@@ -315,13 +316,4 @@ fn verify_renewal(bytes: &[u8], chain: &RosterChain) -> Result<Option<RenewalBod
         return Err(RenewalError::Overtaken.into());
     }
     Ok(Some(body))
-}
-
-fn has_keys_missing_from_roster(request: &RenewalRequest, body: &RenewalBody, hub: &HubEntry) -> bool {
-    let log_keys = || hub.logs.iter().flat_map(|log| &log.keys);
-    body.next_tls_key.as_ref().is_some_and(|key| !hub.tls_keys.contains(&p384_spki_digest(key)))
-        || body.log.as_ref().is_some_and(|next| !log_keys().any(|period| period.keys == next.keys))
-        || body.next_authentication_key.as_ref().is_some_and(|key| *key != hub.authentication_key)
-        || body.encryption_keys.iter().any(|key| !hub.encryption_keys.contains(key))
-        || request.next_recovery_key().is_some_and(|key| key != hub.recovery_key)
 }

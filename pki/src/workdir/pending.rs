@@ -28,6 +28,7 @@ use cresset_protocol::signing::P384PublicKey;
 
 use super::inbox::{Inbox, Origin, Source, sanitise_error};
 use crate::error::{PacketError, PkiError, Result};
+use crate::membership::has_keys_missing_from_roster;
 use crate::report::short_hex;
 use crate::request::{self, Applicant};
 use crate::roster::recovery;
@@ -229,9 +230,8 @@ impl PendingParts {
         let Some(hub) = roster.hub(&body.hub) else { return Ok(()) };
         // A request that was already applied fails this check, and then only asks for a certificate.
         let checked = request.check(&roster, clock::now(), &Verifier).ok();
-        let recovery_key = request.next_recovery_key();
-        let has_recovery_key = recovery_key.is_some();
-        let has_new_keys = asks_for_new_keys(&body, hub) || recovery_key.is_some_and(|key| key != hub.recovery_key);
+        let has_recovery_key = request.next_recovery_key().is_some();
+        let has_new_keys = has_keys_missing_from_roster(&request, &body, hub);
         let new_keys = checked.filter(|checked| has_new_keys && !checked.ends_newer_key(chain));
 
         check_item_count_below_limit(&self.renewals, REQUESTS_MAX, "renewal requests")?;
@@ -404,14 +404,6 @@ fn is_expired(created: UnixSeconds) -> bool {
 
 fn check_item_count_below_limit<T>(items: &[T], max: usize, what: &'static str) -> Result<()> {
     if items.len() < max { Ok(()) } else { Err(PkiError::TooMany { what, max }) }
-}
-
-fn asks_for_new_keys(body: &RenewalBody, hub: &HubEntry) -> bool {
-    let log_keys = || hub.logs.iter().flat_map(|log| &log.keys);
-    body.next_tls_key.as_ref().is_some_and(|key| !hub.tls_keys.contains(&p384_spki_digest(key)))
-        || body.log.as_ref().is_some_and(|next| !log_keys().any(|period| period.keys == next.keys))
-        || body.next_authentication_key.is_some()
-        || !body.encryption_keys.is_empty()
 }
 
 pub(super) struct PendingInvitation {
