@@ -9,11 +9,9 @@ use cresset_crypto::Verifier;
 use cresset_protocol::ids::{ConsortiumId, Country, HubId};
 use cresset_protocol::limits::ROSTER_FILE_BYTES_MAX;
 use cresset_protocol::membership::chain::ChainError;
-use cresset_protocol::membership::digest::consortium_id;
-use cresset_protocol::membership::digest::p384_spki_digest;
+use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest};
 use cresset_protocol::membership::packet::Packet;
-use cresset_protocol::membership::renewal::RenewalBody;
-use cresset_protocol::membership::renewal::RenewalRequest;
+use cresset_protocol::membership::renewal::{RenewalBody, RenewalRequest};
 use cresset_protocol::membership::roster::{HubEntry, RosterBody};
 use cresset_protocol::membership::snapshot::FindHubError;
 use cresset_protocol::membership::spoken::read_consortium_id;
@@ -42,8 +40,7 @@ pub(crate) fn load_verified_chain(arguments: &ChainArguments) -> Result<RosterCh
 
 pub(crate) fn read_and_verify_chain(path: &Path, consortium: &ConsortiumId) -> Result<RosterChain> {
     let file = read_unverified_roster_file(path)?;
-    let found = file.rosters.first().map(|founding| consortium_id(&founding.body)).ok_or(ChainError::Empty)?;
-    check_consortium(consortium, &found)?;
+    check_consortium(consortium, &derive_consortium_id(&file)?)?;
     Ok(RosterChain::verify_file(consortium, &file, clock::now(), &Verifier)?)
 }
 
@@ -57,8 +54,11 @@ pub(crate) fn check_consortium(expected: &ConsortiumId, found: &ConsortiumId) ->
 /// Checks only internal consistency, using the consortium id derived from the chain's own version 0.
 pub(crate) fn load_self_consistent_chain(path: &Path) -> Result<RosterChain> {
     let file = read_unverified_roster_file(path)?;
-    let own = file.rosters.first().map(|founding| consortium_id(&founding.body)).ok_or(ChainError::Empty)?;
-    Ok(RosterChain::verify_file(&own, &file, clock::now(), &Verifier)?)
+    Ok(RosterChain::verify_file(&derive_consortium_id(&file)?, &file, clock::now(), &Verifier)?)
+}
+
+pub(crate) fn derive_consortium_id(file: &RosterFile) -> Result<ConsortiumId> {
+    Ok(consortium_id(&file.rosters.first().ok_or(ChainError::Empty)?.body))
 }
 
 /// A consortium id in hexadecimal or digits, or from a file that holds it.

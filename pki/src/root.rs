@@ -209,6 +209,13 @@ pub(crate) fn check_offer(chain: &RosterChain, old: &CaCertificates, new: &CaCer
     Ok(())
 }
 
+/// Decodes a proposed version, and checks all but its signatures.
+pub(crate) fn check_proposal_and_root(chain: &RosterChain, bytes: &[u8]) -> Result<RosterBody> {
+    let body = chain.check_unsigned(bytes, clock::now())?;
+    check_proposed_root(chain, &body, bytes)?;
+    Ok(body)
+}
+
 /// Checks the root of a proposed version. A signature under a version that hubs refuse would block its number in the journal.
 pub(crate) fn check_proposed_root(chain: &RosterChain, body: &RosterBody, bytes: &[u8]) -> Result<()> {
     let extensions = RosterExtensions::of(bytes);

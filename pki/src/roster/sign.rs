@@ -78,8 +78,7 @@ pub(crate) fn check_and_print_proposal(
     // Our rosters must not be older than those used before, and the proposal must be a valid successor, including
     // any change of root CA.
     keyholder::reject_rollback_and_record_version(holder, chain)?;
-    let body = chain.check_unsigned(bytes, clock::now())?;
-    root::check_proposed_root(chain, &body, bytes)?;
+    let body = root::check_proposal_and_root(chain, bytes)?;
     let digest = roster_digest(bytes);
 
     // Normally the present officers sign. In a rescue, too few of them still can, so all the proposed ones must.
@@ -197,8 +196,7 @@ pub(super) fn review_and_endorse_roster(arguments: &EndorseArguments) -> Result<
     let chain = membership::load_verified_chain(&arguments.chain)?;
     let previous = chain.effective();
     let bytes = files::read_proposed_roster_body(&arguments.body)?;
-    let body = chain.check_unsigned(&bytes, clock::now())?;
-    root::check_proposed_root(&chain, &body, &bytes)?;
+    let body = root::check_proposal_and_root(&chain, &bytes)?;
     let digest = roster_digest(&bytes);
 
     // Refuse rosters older than those that the holder has used before. Then show every change, and ask.

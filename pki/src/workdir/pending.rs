@@ -341,8 +341,7 @@ impl PendingParts {
             return Ok(());
         }
         check_item_count_below_limit(&self.proposals, PROPOSALS_MAX, "proposals for the next version")?;
-        let body = chain.check_unsigned(bytes, clock::now())?;
-        crate::root::check_proposed_root(chain, &body, bytes)?;
+        let body = crate::root::check_proposal_and_root(chain, bytes)?;
         self.proposals.push(PendingRosterProposal { bytes: bytes.to_vec(), body, digest, signatures: BTreeMap::new() });
         Ok(())
     }

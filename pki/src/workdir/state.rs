@@ -8,8 +8,7 @@ use cresset_cli::deadlines::DeadlineKind;
 use cresset_crypto::{Verifier, encryption_key_id};
 use cresset_protocol::ids::{ConsortiumId, SECONDS_PER_DAY, UnixSeconds};
 use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
-use cresset_protocol::membership::chain::ChainError;
-use cresset_protocol::membership::digest::{consortium_id, p384_spki_digest, roster_digest};
+use cresset_protocol::membership::digest::{p384_spki_digest, roster_digest};
 use cresset_protocol::membership::packet::{Packet, PartKind};
 use cresset_protocol::membership::roster::HubEntry;
 use cresset_protocol::membership::welcome::WelcomeBundle;
@@ -348,7 +347,7 @@ fn merge_roster_chains(
 /// Replaces `chain` if the encoded chain continues it, and returns the number of encoded rosters.
 fn extend_chain(chain: &mut Option<RosterChain>, bytes: &[u8], id: &ConsortiumId) -> Result<usize> {
     let file = RosterFile::from_bytes(bytes)?;
-    membership::check_consortium(id, &consortium_id(&file.rosters.first().ok_or(ChainError::Empty)?.body))?;
+    membership::check_consortium(id, &membership::derive_consortium_id(&file)?)?;
     let has_all =
         |known: &RosterChain| file.rosters.iter().all(|one| known.by_digest(&roster_digest(&one.body)).is_some());
     if !chain.as_ref().is_some_and(has_all) {
