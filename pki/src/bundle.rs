@@ -18,7 +18,7 @@ pub(crate) struct AuditBundle {
 
 impl AuditBundle {
     pub(crate) fn open(path: &Path, consortium: &ConsortiumId) -> Result<Self> {
-        let metadata = path.metadata().map_err(|source| PkiError::Read { path: path.to_owned(), source })?;
+        let metadata = path.metadata().map_err(crate::files::read_error(path))?;
         let source: Box<dyn BundleSource> = if metadata.is_dir() {
             Box::new(DirectoryBundle::new(path))
         } else {

@@ -34,11 +34,10 @@ const EVIDENCE_BYTES_MAX: usize = 64 << 20;
 pub(crate) const PEM_BYTES_MAX: usize = 64 << 10;
 
 pub(crate) fn read(path: &Path, max: usize) -> Result<Vec<u8>> {
-    let read_error = |source| PkiError::Read { path: path.to_owned(), source };
-    let file = File::open(path).map_err(read_error)?;
+    let file = File::open(path).map_err(read_error(path))?;
     let limit = max as u64 + 1;
     let mut bytes = Vec::new();
-    file.take(limit).read_to_end(&mut bytes).map_err(read_error)?;
+    file.take(limit).read_to_end(&mut bytes).map_err(read_error(path))?;
     if bytes.len() > max {
         return Err(PkiError::TooLarge { path: path.to_owned(), len: bytes.len() as u64, max });
     }
@@ -83,7 +82,7 @@ pub(crate) fn read_certificate(path: &Path) -> Result<Certificate> {
 
 /// The regular files of a folder with at most `max` bytes, sorted. Leaves out links, pipes and half-written files.
 pub(crate) fn list_regular_files(folder: &Path, max: usize) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder).map_err(|source| PkiError::Read { path: folder.to_owned(), source })?;
+    let entries = fs::read_dir(folder).map_err(read_error(folder))?;
     let entries: Vec<_> = entries.flatten().take(FOLDER_ENTRIES_MAX + 1).collect();
     if entries.len() > FOLDER_ENTRIES_MAX {
         return Err(PkiError::TooMany { what: "files in the folder", max: FOLDER_ENTRIES_MAX });
@@ -106,7 +105,7 @@ pub(crate) fn quote_path(path: &Path) -> String {
 }
 
 pub(crate) fn make_absolute(path: &Path) -> Result<PathBuf> {
-    std::path::absolute(path).map_err(|source| PkiError::Read { path: path.to_owned(), source })
+    std::path::absolute(path).map_err(read_error(path))
 }
 
 pub(crate) fn parent_or_current_directory(path: &Path) -> &Path {
@@ -132,24 +131,24 @@ pub(crate) fn write_secret(path: &Path, bytes: &[u8]) -> Result<()> {
 /// Blocks until it gets an exclusive lock on the directory. Dropping the file releases the lock.
 pub(crate) fn lock(directory: &Path) -> Result<File> {
     let held = File::open(directory).and_then(|file| file.lock().map(|()| file));
-    held.map_err(|source| PkiError::Write { path: directory.to_owned(), source })
+    held.map_err(write_error(directory))
 }
 
 pub(crate) fn create_directory(path: &Path) -> Result<()> {
-    fs::create_dir_all(path).map_err(|source| PkiError::Write { path: path.to_owned(), source })
+    fs::create_dir_all(path).map_err(write_error(path))
 }
 
 fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
-    let write_error = |source| PkiError::Write { path: path.to_owned(), source };
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
     // Never write through an existing file: in a shared directory it may be a link to one of our own.
     let _ = fs::remove_file(&temporary);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary).map_err(write_error)?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(write_error)?;
-    fs::rename(&temporary, path).map_err(write_error)?;
+    let mut file =
+        OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary).map_err(write_error(path))?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(write_error(path))?;
+    fs::rename(&temporary, path).map_err(write_error(path))?;
     // The rename itself must survive a power cut: the signing journal depends on it.
-    File::open(parent_or_current_directory(path)).and_then(|directory| directory.sync_all()).map_err(write_error)
+    File::open(parent_or_current_directory(path)).and_then(|directory| directory.sync_all()).map_err(write_error(path))
 }
 
 /// Returns the SHA-256 of a supporting document for a request to join.
@@ -255,4 +254,12 @@ pub(crate) fn read_signatures(
 pub(crate) fn is_signed_by_officer(message: &[u8], signature: &RosterSignature, roster: &VerifiedRoster) -> bool {
     let officer = roster.body().officer(&signature.role);
     officer.is_some_and(|officer| officer.keys.verify(&Verifier, message, &signature.signatures))
+}
+
+pub(crate) fn read_error(path: &Path) -> impl Fn(std::io::Error) -> PkiError + Copy {
+    move |source| PkiError::Read { path: path.to_owned(), source }
+}
+
+pub(crate) fn write_error(path: &Path) -> impl Fn(std::io::Error) -> PkiError + Copy {
+    move |source| PkiError::Write { path: path.to_owned(), source }
 }

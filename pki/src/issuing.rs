@@ -154,7 +154,7 @@ impl IssuingAuthority {
         if !register.exists() {
             return Ok(false);
         }
-        let read_error = |source| PkiError::Read { path: register.clone(), source };
+        let read_error = files::read_error(&register);
         for folder in fs::read_dir(&register).map_err(read_error)? {
             if folder.map_err(read_error)?.path().join(&file).exists() {
                 return Ok(true);
@@ -177,7 +177,7 @@ pub(crate) fn read_issued_certificates(directory: &Path, hub: &HubId) -> Result<
     if !folder.exists() {
         return Ok(Vec::new());
     }
-    let read_error = |source| PkiError::Read { path: folder.clone(), source };
+    let read_error = files::read_error(&folder);
     let mut issued = Vec::new();
     for entry in fs::read_dir(&folder).map_err(read_error)? {
         let path = entry.map_err(read_error)?.path();

@@ -54,7 +54,7 @@ pub(crate) fn fetch_from_all_hubs(arguments: &FetchArguments) -> Result<CommandR
     }
     let key = keyholder::load_encryption_key(&Keyholder::open(&arguments.member)?)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|source| PkiError::Write { path: arguments.directory.clone(), source })?;
+    let runtime = runtime.map_err(files::write_error(&arguments.directory))?;
 
     // The archives bring newer rosters, which may list further hubs, or new keys and addresses of those that failed.
     let mut outcomes = BTreeMap::<String, HubOutcome>::new();

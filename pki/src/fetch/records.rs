@@ -24,6 +24,7 @@ use super::exchange::FetchError;
 use crate::bundle::AuditBundle;
 use crate::ceremony::ROSTER_FILE;
 use crate::error::{PkiError, Result};
+use crate::files::write_error;
 use crate::{clock, files, membership};
 
 pub(super) struct RecordsDirectory {
@@ -124,8 +125,4 @@ impl Drop for PartialArchive {
 
 fn read_position(bundle: &AuditBundle) -> Result<ExportPosition> {
     Ok(codec::decode(&bundle.read_file(POSITION_PATH, AUDIT_MESSAGE_BYTES_MAX)?, AUDIT_MESSAGE_BYTES_MAX)?)
-}
-
-fn write_error(path: &Path) -> impl FnOnce(std::io::Error) -> PkiError {
-    move |source| PkiError::Write { path: path.to_owned(), source }
 }

@@ -95,5 +95,5 @@ fn hand_out_founding(holder: &Keyholder, public: &Path, consortium: &ConsortiumI
 }
 
 fn enter(directory: &Path) -> Result<()> {
-    std::env::set_current_dir(directory).map_err(|source| PkiError::Read { path: directory.to_owned(), source })
+    std::env::set_current_dir(directory).map_err(files::read_error(directory))
 }

@@ -263,7 +263,7 @@ fn initialise_token_if_missing(
 /// Others write into the exchange folder, so it must not contain the working directory.
 fn create_exchange_folder(exchange: &Path) -> Result<()> {
     files::create_directory(exchange)?;
-    let real = |path: &Path| path.canonicalize().map_err(|source| PkiError::Read { path: path.to_owned(), source });
+    let real = |path: &Path| path.canonicalize().map_err(files::read_error(path));
     if real(Path::new("."))?.starts_with(real(exchange)?) {
         let what = "exchange folder (it contains the working directory)";
         return Err(PkiError::bad_value(what, exchange.display()));
