@@ -252,7 +252,7 @@ impl Config {
             config.replace_credentials_with_prompts();
         }
 
-        apply_known_feeds(&config.known_feed, &mut config.list, &text).map_err(ConfigError::List)?;
+        apply_known_feeds(&config.known_feed, &mut config.list, &text).map_err(ConfigError::Source)?;
         config.validate(path)?;
 
         // Every command loads the file before it connects, so none can miss the setting.
@@ -348,9 +348,9 @@ impl Config {
     fn validate(&self, path: &Path) -> Result<(), ConfigError> {
         cresset_notify::validate(&self.notify)?;
         self.check_unique_names(path)?;
-        exploited::check_sources(&self.exploited).map_err(ConfigError::Exploited)?;
-        reference::check_sources(&self.reference).map_err(ConfigError::Reference)?;
-        ListSourceConfig::check_all(&self.list).map_err(ConfigError::List)?;
+        exploited::check_sources(&self.exploited).map_err(ConfigError::Source)?;
+        reference::check_sources(&self.reference).map_err(ConfigError::Source)?;
+        ListSourceConfig::check_all(&self.list).map_err(ConfigError::Source)?;
         cresset_siem::validate_names_and_indexes(&self.siem)
             .map_err(|(name, source)| ConfigError::Siem { name, source })?;
         cresset_transfer::validate_import_configs(
@@ -523,11 +523,7 @@ pub(crate) enum ConfigError {
     #[error("[timestamps] cannot be used")]
     Timestamps(#[source] cresset_gateway::outbound::OutboundError),
     #[error("{0}")]
-    Exploited(String),
-    #[error("{0}")]
-    Reference(String),
-    #[error("{0}")]
-    List(String),
+    Source(String),
     #[error("[[siem]] `{name}` cannot be used")]
     Siem { name: String, source: cresset_siem::SiemError },
     #[error(transparent)]

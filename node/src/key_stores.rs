@@ -18,9 +18,7 @@ impl KeyStores {
         config: &Config,
         open: impl Fn(&KeyStoreConfig) -> Result<Arc<dyn KeyStore>, KeyStoreError>,
     ) -> Result<Self, KeyStoreError> {
-        for keys in std::iter::once(&config.hub.keys).chain(&config.hub.former_keys) {
-            cresset_token::check_secret_outside(keys, &config.hub.data_dir)?;
-        }
+        check_secrets_outside(config)?;
         Ok(Self { current: open(&config.hub.keys)?, former: config.hub.former_keys.as_ref().map(open).transpose()? })
     }
 
@@ -35,4 +33,10 @@ impl KeyStores {
 /// Opens the hub's keys in this process, for a short-lived command.
 pub(crate) fn open(config: &Config) -> Result<Arc<dyn KeyStore>, KeyStoreError> {
     Ok(KeyStores::open(config, cresset_token::open)?.to_combined_store())
+}
+
+/// Refuses a token's secret that lies in the data directory.
+pub(crate) fn check_secrets_outside(config: &Config) -> Result<(), KeyStoreError> {
+    let mut stores = std::iter::once(&config.hub.keys).chain(&config.hub.former_keys);
+    stores.try_for_each(|keys| cresset_token::check_secret_outside(keys, &config.hub.data_dir))
 }

@@ -340,7 +340,7 @@ pub(crate) fn list_known_feeds(path: &Path, output: Output) -> NodeCommandResult
     let is_unconfigured = path == Path::new(DEFAULT_PATH) && matches!(path.try_exists(), Ok(false));
     // The file is not validated, because the error for a misspelt feed recommends this command.
     let entries = if is_unconfigured { Vec::new() } else { Config::read(path)?.0.known_feed };
-    let known = KnownFeeds::with_entries(&entries).map_err(ConfigError::List)?;
+    let known = KnownFeeds::with_entries(&entries).map_err(ConfigError::Source)?;
 
     let feeds = known.entries().iter().map(|feed| ListedFeed {
         name: &feed.name,

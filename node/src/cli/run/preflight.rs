@@ -12,9 +12,7 @@ use crate::config::{Config, ConfigError};
 
 /// Reads the files that a start reads. It opens no token, binds no address and writes nothing, so it can run beside the hub.
 pub(in crate::cli) fn validate_startup_files(config: &Config) -> Result<(), NodeError> {
-    for keys in std::iter::once(&config.hub.keys).chain(&config.hub.former_keys) {
-        cresset_token::check_secret_outside(keys, &config.hub.data_dir)?;
-    }
+    crate::key_stores::check_secrets_outside(config)?;
     config.load_detectors()?;
     config.load_quality_checks()?;
     config.build_timestamp_client()?;
