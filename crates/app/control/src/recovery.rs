@@ -45,13 +45,15 @@ fn approve_signing_override(
     check_signing_override_allowed(log)?;
 
     let reason = validate_operator_reason(request.reason)?;
-    let by = OperatorAttribution { uid, reason: reason.clone(), at: log.now().0 };
+
     let approval = OperatorApproval { uid, about: String::new(), reason, at: log.now() };
-    let current = to_attribution(&approval);
+    let by = to_attribution(&approval);
     let answer = match log.state.gate_approvals.record_approval(approval) {
-        TwoPersonOutcome::First { until } => GateResponse { open: false, words: vec![current], until: Some(until.0) },
+        TwoPersonOutcome::First { until } => {
+            GateResponse { open: false, words: vec![by.clone()], until: Some(until.0) }
+        }
         TwoPersonOutcome::Both { first } => {
-            GateResponse { open: true, words: vec![to_attribution(&first), current], until: None }
+            GateResponse { open: true, words: vec![to_attribution(&first), by.clone()], until: None }
         }
     };
 

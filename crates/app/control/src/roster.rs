@@ -374,11 +374,7 @@ async fn consent(logs: LogQueryService, mut call: Call, query: ConsentQuery) -> 
     let (version, successor) = validate_proposed_roster(log, &query.digest, &body)?;
 
     // Count this operator's approval, and keep a record of who gave it. Both must be for the same digest.
-    let approval = OperatorApproval { uid, about: successor.to_string(), reason: String::new(), at: log.now() };
-    let (users, until) = match log.state.roster_approvals.record_approval(approval) {
-        TwoPersonOutcome::First { until } => (vec![uid], Some(until.0)),
-        TwoPersonOutcome::Both { first } => (vec![first.uid, uid], None),
-    };
+    let (users, until) = record_approval(log, uid, successor.to_string());
     let answer = ConsentResponse { version: version.0, digest: successor.to_string(), users, until, logged: None };
 
     let by = OperatorAttribution { uid, reason: format!("digest {successor}"), at: log.now().0 };
@@ -497,13 +493,18 @@ fn approve_and_switch(
         .write_or_fail(log)?;
 
     // The prefix keeps this apart from a consent to a rescue with the same digest.
-    let approval = OperatorApproval { uid, about: format!("switch {digest}"), reason: String::new(), at: now };
-    let (users, until) = match log.state.roster_approvals.record_approval(approval) {
-        TwoPersonOutcome::First { until } => (vec![uid], Some(until.0)),
-        TwoPersonOutcome::Both { first } => {
-            log.membership.switch_to_chain(chain, now).map_err(ServiceError::integrity_error)?;
-            (vec![first.uid, uid], None)
-        }
-    };
+    let (users, until) = record_approval(log, uid, format!("switch {digest}"));
+    if until.is_none() {
+        log.membership.switch_to_chain(chain, now).map_err(ServiceError::integrity_error)?;
+    }
     Ok(SwitchResponse { version, digest: digest.to_owned(), users, until })
+}
+
+/// Returns the users who have approved `about`, and the deadline if the second is still missing.
+fn record_approval(log: &LocalLog, uid: u32, about: String) -> (Vec<u32>, Option<u64>) {
+    let approval = OperatorApproval { uid, about, reason: String::new(), at: log.now() };
+    match log.state.roster_approvals.record_approval(approval) {
+        TwoPersonOutcome::First { until } => (vec![uid], Some(until.0)),
+        TwoPersonOutcome::Both { first } => (vec![first.uid, uid], None),
+    }
 }

@@ -344,10 +344,7 @@ pub fn build_backup_response(
         bytes: manifest.files.iter().map(|file| file.bytes).sum(),
         new_bytes,
         signed_size: manifest.head.map_or(0, |head| head.size.0),
-        faulty: false,
-        warnings: Vec::new(),
-        rolled_back: Vec::new(),
-        pruned: None,
+        ..BackupResponse::default()
     }
 }
 

@@ -45,10 +45,10 @@ pub struct FsckResponse {
     #[serde(default)]
     pub unreadable_objects: u64,
     /// Why payloads were checked only for presence, and not decrypted.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub not_decrypted: Option<String>,
     /// The repair that preceded the check.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub repair: Option<RepairResponse>,
 }
 
@@ -106,7 +106,7 @@ pub struct BackupRequest {
 }
 
 /// A backup, made or restored.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct BackupResponse {
     pub directory: String,
     /// Name of this backup's subdirectory.
