@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
+use super::diagnosis::wait_for_command_output;
 use crate::fixture;
 use crate::founding;
 use crate::hub::{Hub, PENDING};
@@ -50,6 +51,9 @@ pub(crate) fn run_operator_tasks_scenario(directory: &Path) -> Result<()> {
     story.run_step("An unlabelled event gets its label", || test_labelling_of_held_event(&mut network, directory))?;
     story.run_step("Luxembourg leaves, and its disk holds no title or value", || {
         test_leaving_removes_received_events(&network, directory)
+    })?;
+    story.run_step("Austria's status says that Luxembourg has left", || {
+        wait_for_command_output(&mut network, AUSTRIA, "status", 0, "has left the consortium")
     })?;
     network.stop_all()
 }
