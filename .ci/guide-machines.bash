@@ -148,7 +148,14 @@ python() { "$PYTHON" "$@"; }
 # The programs, with the answers that a person would type.
 cresset-pki() {
   case "$1 ${2:-}" in
-    "init "* | "found "* | "token init") "$(programs)/cresset-pki" "$@" --so-pin-file pin --pin-file pin ;;
+    "init "* | "token init") "$(programs)/cresset-pki" "$@" --so-pin-file pin --pin-file pin ;;
+    "found "*)
+      local role
+      for role in $(sed -n 's/^officers = //p' "$2" | tr -d '[]",') issuing root; do
+        (umask 077 && mkdir -p "consortium/$role" && printf 'pin-%s' "$role" >"consortium/$role/pin")
+      done
+      "$(programs)/cresset-pki" "$@" --so-pin-file pin --pin-file pin
+      ;;
     "invite "*) "$(programs)/cresset-pki" "$@" | sed -n "/^cresset1:/w $SCRATCH/${2%.example}.invitation" ;;
     "continue "*)
       local file
