@@ -11,7 +11,7 @@ WITH_TOKEN := CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh)
 WITH_OPTIMISED := CRESSET_BIN=$(OPTIMISED_BIN) CRESSET_SOFTTOKEN=$$(testnet/softtoken/build.sh --release)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build programs optimised softtoken demo console test-install test-monitoring check test test-system test-long test-clients test-cluster guides reference lint clippy fuzz-check docs deny bench bench-postgres bench-documents bench-logs bench-micro bench-large oracle
+.PHONY: help setup build programs optimised softtoken demo console test-install test-monitoring check test test-system test-long test-clients test-cluster guides reference lint clippy fuzz-check docs deny bench bench-postgres bench-documents bench-logs bench-interfaces bench-micro bench-large oracle
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
@@ -78,7 +78,7 @@ check: setup ## the linters and tests that the changed paths need; BASE=main say
 	@BASE="$(BASE)" ./.ci/check
 
 test-system: ## the slow tests, the second verifier, OpenSSL, the simulator, torture, scenarios and the console in a browser
-	@./.ci/run-jobs tooling slow-tests stress-tests console torture simulator short-scenarios model canaries pilot oracle scenarios
+	@./.ci/run-jobs tooling slow-tests stress-tests console torture simulator short-scenarios model canaries interfaces pilot oracle scenarios
 
 .PHONY: test-model
 test-model: programs ## whole hubs beside the reference model: all triples and 20,000 random steps (hours); SEED=N varies them
@@ -141,6 +141,9 @@ bench-documents: optimised ## delay and memory of hubs that get a hostile PDF an
 bench-logs: optimised ## `cresset lookup --file` beside grep; LOAD="--indicators 100000 --mib 200" shortens
 	@./.ci/setup time
 	@$(WITH_OPTIMISED) python3 -B testnet/clients/log_lookup_bench.py $(LOAD)
+
+bench-interfaces: optimised ## every command, route and page at two sizes of the pool; LOAD="--events 1000 10000 --only taxii" shortens
+	@$(WITH_OPTIMISED) ./.ci/bench-interfaces $(LOAD)
 
 bench-micro: setup ## single components, with criterion
 	$(WITH_OPTIMISED) cargo bench --bench '*' -- --warm-up-time 1 --measurement-time 3 --noplot
