@@ -88,6 +88,10 @@ test-long: build softtoken ## every scenario, other people's programs, more seed
 	@./.ci/setup $(call packages_of,long-scenarios console torture)
 	@$(WITH_TOKEN) ./.ci/test-long
 
+.PHONY: test-crowd
+test-crowd: optimised ## 1,000 block list downloads, 50 IntelMQ polls and 20 publishes at once; LOAD="--constituents 100" shortens
+	@$(WITH_OPTIMISED) python3 -B testnet/clients/crowd.py $(LOAD)
+
 test-clients: build softtoken ## other people's programs at a running hub: PyMISP, IntelMQ, schemathesis (from PyPI), nginx
 	@$(WITH_TOKEN) ./.ci/test-clients
 
