@@ -1,6 +1,6 @@
 """Times every command, route and console page at a small pool and a large one. It fails if a call fails, not if it is slow.
 
-At each size the hub is restarted. A call's first run after that counts as cold, and the median of its next runs as warm.
+Once it is filled, the hub is restarted. A call's first run after that counts as cold, and the median of its next runs as warm.
 Calls share caches, so use --only to get the cold time of one alone.
 """
 
@@ -13,7 +13,8 @@ import subprocess
 import sys
 import time
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -140,6 +141,21 @@ def judge_reply(reply: Reply) -> Answer:
     return Answer(len(reply.body))
 
 
+@contextmanager
+def filled_pool(size: int, smallest: int) -> Iterator[Pool]:
+    """Each size has hubs of its own, or the writes at the first would slow the calls at the second."""
+    with hubs(*(f"{name} {rights}" for name, rights in ACCOUNTS.items())) as (hub, neighbour, folder):
+        hub.config.write_text(hub.config.read_text().replace("[national]\n", "[national]\nmcp = true\n"))
+        hub.act("configure", "[csaf_provider]\npublic = true")
+        pool = Pool(hub, neighbour, folder)
+        pool.add_subjects(smallest)
+
+        began = time.monotonic()
+        pool.add_events(size)
+        print(f"Added {size:,} events in {time.monotonic() - began:.0f} s.", flush=True)
+        yield pool
+
+
 def measure(pool: Pool, reads: list[Call], writes: list[Call], rounds: int) -> dict[Call, list[Run]]:
     # Looking for the links would warm the hub.
     names = pool.names | Client(pool).find_links() | {"review": pool.list_reviews()[0]}
@@ -216,17 +232,9 @@ def main() -> None:
     if not reads + writes:
         sys.exit(f"error: no call has the text `{options.only}`")
 
-    with hubs(*(f"{name} {rights}" for name, rights in ACCOUNTS.items())) as (hub, neighbour, folder):
-        hub.config.write_text(hub.config.read_text().replace("[national]\n", "[national]\nmcp = true\n"))
-        hub.act("configure", "[csaf_provider]\npublic = true")
-        pool = Pool(hub, neighbour, folder)
-        pool.add_subjects(options.events[0])
-
-        measured = []
-        for size in options.events:
-            began = time.monotonic()
-            pool.grow(size)
-            print(f"Filled to {size:,} events in {time.monotonic() - began:.0f} s.", flush=True)
+    measured = []
+    for size in options.events:
+        with filled_pool(size, options.events[0]) as pool:
             measured.append(measure(pool, reads, writes, 1 + options.warm))
 
     small, large = measured

@@ -1,4 +1,4 @@
-"""A life-like pool at two hubs, which can grow, and the names by which calls refer to what is in it."""
+"""A life-like pool at two hubs, and the names by which calls refer to what is in it."""
 
 import json
 import time
@@ -63,13 +63,12 @@ def revise(document: Json) -> Json:
 class Pool:
     def __init__(self, hub: Hub, neighbour: Hub, folder: Path) -> None:
         self.hub, self.neighbour, self.folder, self.api = hub, neighbour, folder, Api(hub)
-        self.size = 0
         # It gets further versions with every batch.
         self.running = event(info="Running investigation", timestamp=str(int(time.time()) - 86_400))
         self.names = {"collection": "all", "running": self.running["Event"]["uuid"], "withdrawn": name_event(6), "folder": str(folder)}
 
-    def add_subjects(self, size: int) -> None:
-        """One object of each kind, and the huge events, which stay as they are when the pool grows."""
+    def add_subjects(self, smallest: int) -> None:
+        """One object of each kind, and the huge events, which are sized for the smallest pool so that all pools have the same."""
         fixture = Fixture(self.hub, self.folder, Table())
         attached = attribute("attachment", "notes.txt", data="bm90ZXM=")
         self.names["file_attribute"] = attached["uuid"]
@@ -85,7 +84,7 @@ class Pool:
 
         numbers = range(1 << 23, (1 << 23) + HUGE_EVENTS)
         for number in numbers:
-            huge = build_event(number, min(2 * size, HUGE_VALUES_MAX))
+            huge = build_event(number, min(2 * smallest, HUGE_VALUES_MAX))
             huge["Event"]["Tag"][0]["name"] = "tlp:green"
             self.publish(self.hub, [huge])
         self.names["huge"] = self.names["stored"] = name_event(numbers[0])
@@ -95,14 +94,13 @@ class Pool:
         self.names |= {"account": account["id"], "organisation": account["organisation"]["uuid"]}
         self.hub.run("reference", "exploited", "import", fixture.write("exploited.json", json.dumps(EXPLOITED)))
 
-    def grow(self, size: int) -> None:
+    def add_events(self, size: int) -> None:
         # The growth of years within a day would otherwise stay out of the block lists.
         for source in (self.hub, self.neighbour):
             self.hub.run("blocklist", "limit", source.country, str(100 * size), "--reason", "Import")
 
-        for start in range(self.size, size, BATCH):
+        for start in range(0, size, BATCH):
             self.add_batch({number: build_event(number) for number in range(start, min(start + BATCH, size))})
-        self.size = size
 
     def add_batch(self, events: dict[int, Json]) -> None:
         """The hub publishes the events with even numbers, and receives the others."""
