@@ -4,6 +4,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use cresset_protocol::ids::{HubId, UnixSeconds};
+use cresset_protocol::limits::CLOCK_SKEW_SECONDS_MAX;
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::object::marking::Tlp;
 
@@ -208,9 +209,10 @@ fn index_releases(history: &AuditHistory) -> BTreeMap<(HubId, VersionKey), Vec<&
 
 /// A kept version is released again, perhaps with an approval. That covers only the exits that follow it.
 fn choose_release<'h>(releases: &[&'h ReleaseFacts], exit_time: u64) -> Option<&'h ReleaseFacts> {
-    releases
-        .iter()
-        .rfind(|release| release.time <= exit_time && release.has_second_person())
-        .or(releases.first())
-        .copied()
+    let approved = releases.iter().rfind(|release| release.time <= exit_time && release.has_second_person());
+    let earliest = releases.iter().min_by_key(|release| release.time);
+
+    // An exit that precedes every RELEASE rests on one that is not shown. In a transfer, two hubs' clocks may differ.
+    let latest_time = exit_time.saturating_add(CLOCK_SKEW_SECONDS_MAX);
+    approved.or(earliest.filter(|release| release.time <= latest_time || !release.has_second_person())).copied()
 }

@@ -372,7 +372,6 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         self.accumulator.findings.of_log(verdict, &self.log, message);
     }
 
-    /// The step of an object's journey that the `current` leaf records.
     /// Adds a leaf to the journey of an own object. Most leaves of a large log do not fit, and are never described.
     fn add_owner_step(&mut self, current: &IndexedLeaf<'_>, key: ObjectKey, describe: impl FnOnce(&Self) -> String) {
         if self.accumulator.journeys.admit_step(&key) {
@@ -381,6 +380,7 @@ impl<'a, 'c> RecordChecker<'a, 'c> {
         }
     }
 
+    /// The step of an object's journey that the `current` leaf records.
     fn build_journey_step(&self, current: &IndexedLeaf<'_>, what: String) -> JourneyStep {
         JourneyStep { by: self.hub_name.clone(), index: current.index, time: current.leaf.time.0, what }
     }

@@ -205,6 +205,21 @@ fn an_approval_covers_only_the_warnings_that_follow_it() {
 }
 
 #[test]
+fn a_warning_before_the_only_release_is_not_covered_by_its_approval() {
+    let engine = Engine::baseline().unwrap();
+    let mut months = Archives::of(TrafficFixture::begin());
+    let warning = months.traffic.story.object;
+    months.traffic.deliver_warning(AT, warning);
+
+    months.traffic.advance_clocks(400);
+    let planned = plan(&months.traffic, &engine, Tlp::Green, &[], &Terms::default());
+    release(&mut months.traffic, planned, Some(1002));
+
+    let exits = check(&mut months, "at.tar --json", &["--rule", "from=AT second-person"]).rows(&["exit"]);
+    assert_eq!(exits.iter().filter(|exit| *exit == "early warning").count(), 1, "{exits:?}");
+}
+
+#[test]
 fn attachments_and_early_warnings_are_exits_of_both_commands() {
     let mut months = Archives::of(TrafficFixture::begin());
     let attachment = months.traffic.attach(AT, &[LU as u8]).object;
