@@ -11,7 +11,6 @@ use cresset_protocol::log::evidence::EvidenceShare;
 use cresset_protocol::membership::RosterFile;
 use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::digest::consortium_id;
-use cresset_protocol::sync::directory::LogDirectory;
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
@@ -114,11 +113,12 @@ pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
         Err(error) => return EvidenceReport { reason: Some(format_error(error)), ..unproven },
     };
 
-    let log = match find_accused_log(chain, &share) {
-        Ok(Some(log)) => Some(log),
-        Ok(None) => return unproven,
-        Err(reason) => return EvidenceReport { reason: Some(reason), ..unproven },
-    };
+    let log = membership::find_log_entry(chain, &share.log).map(|(hub, log)| AccusedLog {
+        id: share.log.to_string(),
+        origin: log.origin.clone(),
+        country: hub.country.to_string(),
+        domain: hub.domain.clone(),
+    });
 
     // If the proof holds, report the two signed states of the log that conflict, and their common part if that is
     // known. Otherwise report who was accused, and why the proof failed.
@@ -132,21 +132,6 @@ pub fn verify(bytes: &[u8], chain: &RosterChain) -> EvidenceReport {
         },
         Err(reason) => EvidenceReport { reason: Some(reason), log, ..unproven },
     }
-}
-
-/// Describes the accused log as the newest roster that lists it does. Fails if no roster does.
-fn find_accused_log(chain: &RosterChain, share: &EvidenceShare) -> Result<Option<AccusedLog>, String> {
-    for roster in chain.in_force().into_iter().rev() {
-        let Some((hub, _)) = roster.log(&share.log) else { continue };
-        let directory = LogDirectory::from_roster(roster.consortium(), roster.body());
-        return Ok(directory.log(&share.log).map(|known_log| AccusedLog {
-            id: share.log.to_string(),
-            origin: known_log.origin.clone(),
-            country: hub.country.to_string(),
-            domain: hub.domain.clone(),
-        }));
-    }
-    Err(format!("no roster lists the log {}", share.log))
 }
 
 impl EvidenceReport {
