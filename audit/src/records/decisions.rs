@@ -325,28 +325,27 @@ impl RecordChecker<'_, '_> {
         encoded: &[u8],
     ) {
         self.out.counts.history_releases += 1;
-        let Some(record) = HistoryRecord::of_table(encoded) else {
-            return self.report_invalid(current, NO_GRANT);
-        };
-        let earlier_log = (record.parent.log != self.log).then_some(record.parent.log);
-        self.check_target_leaf_hash(current, &record.parent, earlier_log);
-        if let Some(fault) = self.cx.chain.as_ref().and_then(|chain| find_grant_violation(chain, share, table, &record))
-        {
+        let record = HistoryRecord::of_table(encoded);
+        if let Some(HistoryRecord { parent, .. }) = &record {
+            self.check_target_leaf_hash(current, parent, (parent.log != self.log).then_some(parent.log));
+        }
+
+        if let Some(fault) = find_grant_violation(self.cx.chain.as_ref(), share, table, record.as_ref()) {
             self.report_invalid(current, fault);
         }
     }
 }
 
-pub(crate) const NO_GRANT: &str = "the history release does not name its grant and parent";
-
 /// How a release of history exceeds its grant in the roster, if it does (`protocol-spec/22-history.md`). An unknown
 /// roster is reported with the decision table.
 pub(crate) fn find_grant_violation(
-    chain: &RosterChain,
+    chain: Option<&RosterChain>,
     share: &ReleaseShare,
     table: &ReleaseAudit,
-    record: &HistoryRecord,
+    record: Option<&HistoryRecord>,
 ) -> Option<String> {
+    let Some(record) = record else { return Some("the history release does not name its grant and parent".to_owned()) };
+    let chain = chain?;
     let roster = chain.by_digest(&share.roster_digest)?;
     let covered_classes = record.scope.covered_classes(table);
 

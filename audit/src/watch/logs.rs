@@ -35,8 +35,8 @@ use crate::formatting::{
     format_count, format_duration, format_error, format_jump, format_rfc3339, sanitise_for_terminal,
 };
 use crate::membership::{find_log_entry, verify_fork_evidence};
-use crate::policy::{ReleaseEvaluation, decode_audit_part, evaluate_release, find_release_fault};
-use crate::records::decisions::{NO_GRANT, find_grant_violation};
+use crate::policy::{decode_audit_part, evaluate_release, find_release_fault};
+use crate::records::decisions::find_grant_violation;
 use crate::tiles::ReplayedTree;
 use crate::verdict::{FINDINGS_MAX, Findings, Verdict};
 
@@ -525,29 +525,15 @@ fn check_record(
         evaluate_release(LeafIndex(index), leaf, share, table_bytes, Some(&reader.hub.id), chain, policies);
 
     // Giving older objects to a hub that joined later also needs a grant that allows it.
-    let grant_fault = find_history_grant_violation(reader, &evaluation, table_bytes);
+    let grant_fault = evaluation.table.as_ref().filter(|table| table.is_history()).and_then(|table| {
+        let record = table_bytes.and_then(HistoryRecord::of_table);
+        find_grant_violation(chain, &evaluation.open.share, table, record.as_ref())
+    });
 
     let mut faults = evaluation.faults;
-    if let Some(fault) = grant_fault {
-        faults.push((Verdict::Invalid, fault));
-    }
-    if let Some(fault) = policy_fault {
-        faults.push((Verdict::Invalid, fault.to_owned()));
-    }
+    faults
+        .extend(grant_fault.into_iter().chain(policy_fault.map(str::to_owned)).map(|fault| (Verdict::Invalid, fault)));
 
     progress.releases += 1;
     Ok(faults)
-}
-
-/// Checks that a release of earlier objects to a new member has a grant in the roster.
-fn find_history_grant_violation(
-    reader: &LogReader<'_>,
-    evaluation: &ReleaseEvaluation,
-    table_bytes: Option<&[u8]>,
-) -> Option<String> {
-    let table = evaluation.table.as_ref().filter(|table| table.is_history())?;
-    match table_bytes.and_then(HistoryRecord::of_table) {
-        Some(record) => find_grant_violation(reader.chain, &evaluation.open.share, table, &record),
-        None => Some(NO_GRANT.to_owned()),
-    }
 }
