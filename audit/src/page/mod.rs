@@ -15,7 +15,7 @@ use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::object::marking::Tlp;
 
 use crate::formatting::{format_count, format_list, sanitise_for_terminal};
-use crate::history::{AuditHistory, CopyState};
+use crate::history::CopyState;
 use crate::operations::Notice;
 use crate::questions::RuleOutcome;
 use crate::replay::ReplayOutput;
@@ -47,7 +47,9 @@ struct AuditPage<'a> {
 pub fn render(examined: &ReplayOutput, rules: &[RuleOutcome]) -> String {
     let report = &examined.report;
     let history = if report.verdict < Verdict::Diverged { examined.history.as_ref() } else { None };
-    let activity = history.and_then(|history| summarise_activity(report, history));
+    let period = Period { since: report.since.map(UnixSeconds), until: report.until.map(UnixSeconds) };
+    let audited = history.filter(|history| !history.audited_hubs().is_empty());
+    let activity = audited.map(|history| SharingActivity::from_history(history, period));
     let activity = activity.as_ref();
 
     let page = AuditPage {
@@ -72,15 +74,6 @@ pub fn render(examined: &ReplayOutput, rules: &[RuleOutcome]) -> String {
         has_matching: report.logs.iter().any(|log| log.records.matching_views > 0),
     };
     page.to_string()
-}
-
-/// Sums up the sharing in the report's period. `None` if no hub's private records were audited.
-fn summarise_activity<'h>(report: &Report, history: &'h AuditHistory) -> Option<SharingActivity<'h>> {
-    if history.audited_hubs().is_empty() {
-        return None;
-    }
-    let period = Period { since: report.since.map(UnixSeconds), until: report.until.map(UnixSeconds) };
-    Some(SharingActivity::from_history(history, period))
 }
 
 fn describe_audit_scope(report: &Report) -> String {
@@ -198,14 +191,16 @@ fn quote_findings(report: &Report, verdict: Verdict) -> Vec<String> {
         details.extend(logs.map(|log| format!("{verdict} {}: {}", log.origin, verdict.words())));
     }
 
-    if details.len() > QUOTED_MAX {
-        let at_least = if report.findings_omitted > 0 { "at least " } else { "" };
-        let more = format!("and {at_least}{} more, in the full report", details.len() - QUOTED_MAX);
-        details.truncate(QUOTED_MAX);
-        details.push(more);
-    }
-
+    shorten_details(&mut details, if report.findings_omitted > 0 { "at least " } else { "" });
     details
+}
+
+/// Keeps the first details, and says how many more there are.
+fn shorten_details(details: &mut Vec<String>, at_least: &str) {
+    if details.len() > QUOTED_MAX {
+        let more = details.split_off(QUOTED_MAX).len();
+        details.push(format!("and {at_least}{more} more, in the full report"));
+    }
 }
 
 /// Builds one card each for expired rosters, silent logs and clock jumps, if the report has such notices.
@@ -221,18 +216,18 @@ fn build_notice_cards(report: &Report) -> Vec<FindingCard<'static>> {
     );
 
     for notice in &report.notices {
-        match notice {
-            Notice::Silence { .. } => silences.details.push(notice.to_string()),
-            Notice::ClockJump { .. } => jumps.details.push(notice.to_string()),
-            Notice::ExpiredRoster { .. } => rosters.details.push(notice.to_string()),
-        }
+        let card = match notice {
+            Notice::Silence { .. } => &mut silences,
+            Notice::ClockJump { .. } => &mut jumps,
+            Notice::ExpiredRoster { .. } => &mut rosters,
+        };
+        card.details.push(notice.to_string());
     }
 
     let mut cards = vec![rosters, silences, jumps];
     cards.retain(|card| !card.details.is_empty());
-    for card in cards.iter_mut().filter(|card| card.details.len() > QUOTED_MAX) {
-        let more = card.details.split_off(QUOTED_MAX).len();
-        card.details.push(format!("and {more} more, in the full report"));
+    for card in &mut cards {
+        shorten_details(&mut card.details, "");
     }
     cards
 }
