@@ -406,6 +406,10 @@ cresset_protocol::states! {
     }
 }
 
+impl MatchKind {
+    pub(crate) const ALL: [Self; 4] = [Self::Offer, Self::Query, Self::Answer, Self::Refusal];
+}
+
 impl MatchSummary {
     /// Requires the exact format and marking of a message, so that no other object can pose as one and escape the release lists.
     pub(crate) fn from_publish_share(share: &PublishShare) -> Option<Self> {
@@ -415,9 +419,7 @@ impl MatchSummary {
         }
 
         let name = marking.purposes.first()?.strip_prefix("match-")?;
-        let kind = [MatchKind::Offer, MatchKind::Query, MatchKind::Answer, MatchKind::Refusal]
-            .into_iter()
-            .find(|kind| kind.name() == name)?;
+        let kind = MatchKind::ALL.into_iter().find(|kind| kind.name() == name)?;
 
         // Padding to a power of two doubles the count twice (for fixed fields, then system leaves): 16 elements give 64.
         let attributes = share.padded_count / 4;

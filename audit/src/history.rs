@@ -50,10 +50,9 @@ pub(crate) struct RecipientCopy<'h> {
     /// The strictest of the `labels`.
     pub(crate) tlp: Tlp,
     pub(crate) labels: TlpSet,
+    /// `None` if the hub logged that it received data which the sender's RELEASE did not allow for it.
     pub(crate) units: Option<u64>,
     pub(crate) is_named: bool,
-    /// False if the hub logged that it received data which the sender's RELEASE did not allow for it.
-    pub(crate) is_decided: bool,
     pub(crate) received: Option<u64>,
     pub(crate) withdrawn: Option<(u64, WithdrawReason)>,
     pub(crate) stopped: Option<u64>,
@@ -123,12 +122,9 @@ impl AuditHistory {
         let mut events = take_events_by_target_log(&mut replays);
 
         let mut logs = BTreeMap::new();
-        for (log, replay) in replays {
-            // A log's history needs both its owner and its private records.
+        // A log's history needs both its private records and its owner.
+        for (log, replay) in replays.into_iter().filter(|(log, _)| opened.contains(log)) {
             let Some(owner) = replay.owner else { continue };
-            if !opened.contains(&log) {
-                continue;
-            }
 
             let mut history = LogHistory {
                 id: log,
@@ -244,7 +240,6 @@ impl AuditHistory {
             labels,
             units,
             is_named: release.named.contains(&hub),
-            is_decided: units.is_some(),
             received: None,
             withdrawn: None,
             stopped: None,
@@ -270,7 +265,8 @@ impl AuditHistory {
                 LeafEventKind::Withdrawn(reason, _) => {
                     // The sender took the view back, which affects everyone to whom it was addressed.
                     for copy in copies.values_mut().filter(|copy| log.may_receive(view, &copy.hub)) {
-                        copy.mark_withdrawn(event.time, reason);
+                        // Of several withdrawals, the first gives the time and the last the reason.
+                        copy.withdrawn = Some((copy.withdrawn.map_or(event.time, |(earlier, _)| earlier), reason));
                     }
                 }
                 LeafEventKind::Received(..) => {
@@ -382,17 +378,10 @@ impl<'h> RecipientCopy<'h> {
         self.received.get_or_insert(time);
     }
 
-    /// Records a withdrawal. Of several, the first gives the time and the last the reason.
-    fn mark_withdrawn(&mut self, time: u64, reason: WithdrawReason) {
-        let first_time = self.withdrawn.map_or(time, |(earlier, _)| earlier);
-        self.withdrawn = Some((first_time, reason));
-    }
-
     /// Records that the hub got a view meant for others, so that the decision no longer describes its copy.
     fn mark_misdelivered(&mut self, tlp: Tlp, labels: TlpSet) {
         self.tlp = self.tlp.max(tlp);
         self.labels = self.labels.union(labels);
         self.units = None;
-        self.is_decided = false;
     }
 }

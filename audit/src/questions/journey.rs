@@ -147,10 +147,7 @@ impl<'h> ConsortiumJourney<'h> {
     fn build_row(&self, step: &JourneyRow, format: Option<&str>, title: Option<&str>) -> Row {
         let names = &self.history.names;
         let hub = names.short_name(&step.hub);
-        let qualified_hub = match self.partner {
-            Some(partner) => format!("{partner}/{hub}"),
-            None => hub.to_owned(),
-        };
+        let qualified_hub = self.partner.map_or(hub.to_owned(), |partner| format!("{partner}/{hub}"));
 
         vec![
             to_time_cell(step.time),
@@ -273,12 +270,8 @@ fn summarise_releases(
         sentences.push(format!("It served the content to {}.", format_list(&served)));
     }
 
-    if let Some((versions, time)) = format_affected_versions_and_time(RowKind::Withdrew, releases, steps) {
-        sentences.push(format!("It withdrew {versions} at {time}."));
-    }
-    if let Some((versions, time)) = format_affected_versions_and_time(RowKind::Destroyed, releases, steps) {
-        sentences.push(format!("It destroyed {versions} at {time}."));
-    }
+    sentences.extend(describe_owner_steps(RowKind::Withdrew, releases, steps));
+    sentences.extend(describe_owner_steps(RowKind::Destroyed, releases, steps));
 
     format!("{} {}", sentences.join(" "), describe_copies(states))
 }
@@ -299,12 +292,12 @@ fn describe_copies(states: &BTreeMap<&str, CopyState>) -> String {
     format!("The recipients' copies:\n  destroyed: {destroyed}{other_states}")
 }
 
-/// Returns for which versions the owner logged a step of this kind (`it` for all), and when it last did.
-fn format_affected_versions_and_time(
+/// Says for which versions the owner logged a step of this kind (`it` for all), and when it last did.
+fn describe_owner_steps(
     kind: RowKind,
     releases: &[(&LogHistory, &ReleaseFacts)],
     steps: &[JourneyRow],
-) -> Option<(String, String)> {
+) -> Option<String> {
     let (owner_log, _) = releases.first()?;
     let owner_steps: Vec<_> = steps.iter().filter(|step| step.kind == kind && step.hub == owner_log.hub).collect();
     let last_step = owner_steps.last()?;
@@ -316,7 +309,7 @@ fn format_affected_versions_and_time(
     } else {
         format!("{} of {}", affected.len(), format_count(released.len() as u64, "version"))
     };
-    Some((versions, format_rfc3339(last_step.time)))
+    Some(format!("It {} {versions} at {}.", kind.name(), format_rfc3339(last_step.time)))
 }
 
 /// Turns one release, a hub's logged decision to share an object, into rows of the table that shows an auditor
@@ -338,12 +331,11 @@ fn collect_decision_steps(
 
     // Each person who approved gets a row, dated when they did so.
     let mut steps = Vec::new();
-    if let Some(approval) = &release.approval {
-        for approver in &approval.approvers {
-            let step = new_step(RowKind::Approved, format!("by user {}", approver.user));
-            steps.push(JourneyRow { time: approver.at.0, ..step });
-        }
+    for approver in release.approval.iter().flat_map(|approval| &approval.approvers) {
+        let step = new_step(RowKind::Approved, format!("by user {}", approver.user));
+        steps.push(JourneyRow { time: approver.at.0, ..step });
     }
+
     steps.push(new_step(RowKind::Decided, describe_decision(release, reasons)));
 
     // Hubs with the same outcome share one row, which reads "gave to ..." or "withheld from ...".

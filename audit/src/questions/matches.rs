@@ -139,7 +139,8 @@ fn format_summary(
     }
 
     let scope = report.format_scope_suffix();
-    let mut text = format!("{} sent {}{scope}.", format_list(senders), format_message_counts(rows));
+    let counts = format_list(MatchKind::ALL.map(|kind| format_count(count_messages(rows, kind), kind.name())));
+    let mut text = format!("{} sent {counts}{scope}.", format_list(senders));
 
     let busiest = totals.iter().filter(|(_, total)| total.answered > 0).max_by_key(|(_, total)| total.answered);
     if let Some(((day, asker, holder), total)) = busiest {
@@ -149,12 +150,6 @@ fn format_summary(
     }
 
     text + "\nSizes include padding. The records hold neither the values nor whether any matched."
-}
-
-/// Says how many offers, queries, answers and refusals are among `rows`.
-fn format_message_counts(rows: &[MatchRow<'_>]) -> String {
-    let kinds = [MatchKind::Offer, MatchKind::Query, MatchKind::Answer, MatchKind::Refusal];
-    format_list(kinds.map(|kind| format_count(count_messages(rows, kind), kind.name())))
 }
 
 /// Counts distinct messages. One that went to several hubs has several rows.

@@ -61,14 +61,11 @@ fn summarise_roster(roster: &VerifiedRoster) -> String {
 }
 
 fn build_row(MembershipPeriod { listing: standing, roster, since, until }: MembershipPeriod) -> Row {
-    let country = standing.country.into();
-    let name = standing.name.into();
-    let status = standing.status.into();
     vec![
         standing.kind.name().into(),
-        country,
-        name,
-        status,
+        standing.country.into(),
+        standing.name.into(),
+        standing.status.into(),
         to_time_cell(since),
         to_time_cell(until),
         roster.into(),

@@ -78,17 +78,17 @@ impl AuditQuery {
         let verdict = report.verdict;
 
         // Questions about objects rest on private records, so their evidence must say whose are missing.
-        let object_history = if self.needs() == RetainedData::Rosters { None } else { history.as_ref() };
+        let object_history = history.as_ref().filter(|_| self.needs() != RetainedData::Rosters);
         let evidence = QueryEvidence::from_report(report, object_history);
 
         // Verdicts are ordered from best to worst. From `Diverged` (a hub signed two histories) onwards,
         // the records may be forged, so they are shown only on request.
         let may_answer = verdict < Verdict::Diverged || unverified;
-        let usable_history = if may_answer { history.as_ref() } else { None };
-        let Some(history) = usable_history else {
+        let Some(history) = history.as_ref().filter(|_| may_answer) else {
             // Suggest the option only if there are records for it to show.
             let remedy = if history.is_some() { " `--unverified` shows what the records claim." } else { "" };
-            let table = QueryTable::empty(format!("No answer: the verdict on these bundles is {verdict}.{remedy}"));
+            let summary = format!("No answer: the verdict on these bundles is {verdict}.{remedy}");
+            let table = QueryTable { summary, columns: &[], main_columns: &[], rows: Box::new(|_| Ok(())) };
             return Ok(AuditQueryResult {
                 question: self.name(),
                 is_answered: false,

@@ -180,12 +180,6 @@ pub(super) struct QueryTable<'h> {
     pub(super) rows: RowGenerator<'h>,
 }
 
-impl QueryTable<'_> {
-    pub(super) fn empty(summary: String) -> Self {
-        Self { summary, columns: &[], main_columns: &[], rows: into_row_generator(Vec::new()) }
-    }
-}
-
 pub(super) fn into_row_generator<'h>(rows: Vec<Row>) -> RowGenerator<'h> {
     Box::new(move |sink| rows.iter().try_for_each(|row| sink(row)))
 }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{HubId, PolicyDigest};
 use cresset_protocol::log::bundle_signature::Period;
 
-use super::output::{AuditQueryError, QueryTable, Row, into_row_generator, overlaps_period, to_time_cell};
+use super::output::{
+    AuditQueryError, QueryTable, Row, into_row_generator, overlaps_period, passes_filter, to_time_cell,
+};
 use crate::formatting::{format_count, sanitise_for_terminal};
 use crate::history::AuditHistory;
 use crate::policy::{BundleInForce, PolicyInForce};
@@ -32,7 +34,7 @@ fn list_policy_periods<'r>(
 ) -> Result<Vec<HubPolicyPeriod<'r>>, AuditQueryError> {
     let wanted = history.names.resolve_names(hubs).map_err(AuditQueryError::UnknownHub)?;
     let mut all = Vec::new();
-    for hub in history.names.hub_ids().into_iter().filter(|hub| wanted.is_empty() || wanted.contains(hub)) {
+    for hub in history.names.hub_ids().into_iter().filter(|hub| passes_filter(&wanted, hub)) {
         let mut logs: Vec<_> = report.logs.iter().filter(|log| log.hub == Some(hub.to_string())).collect();
         logs.sort_by_key(|log| log.newest);
         let policies: Vec<&PolicyInForce> = logs.iter().flat_map(|log| &log.policies).collect();

@@ -279,7 +279,7 @@ fn build_row(
         names.domain(&log.hub).into(),
         names.domain(&copy.hub).into(),
         release.units.into(),
-        copy.is_decided.into(),
+        copy.units.is_some().into(),
         // What happened to the copy later, and the legal ground if it was kept.
         to_time_cell(copy.received),
         to_time_cell(copy.withdrawn.map(|(time, _)| time)),
