@@ -130,20 +130,17 @@ pub struct Findings {
 impl Findings {
     /// Adds a finding about a bundle or the consortium as a whole.
     pub fn of_bundle(&mut self, verdict: Verdict, message: impl Into<String>) {
-        self.worsen_overall_verdict(verdict);
-        self.push_or_count_omitted(verdict, None, None, message.into());
+        self.add(verdict, None, None, message.into());
     }
 
     /// Adds a finding about a log.
     pub fn of_log(&mut self, verdict: Verdict, log: &LogId, message: impl Into<String>) {
-        self.worsen_log_verdict(verdict, log);
-        self.push_or_count_omitted(verdict, Some(log), None, message.into());
+        self.add(verdict, Some(log), None, message.into());
     }
 
     /// Adds a finding about a leaf.
     pub fn of_leaf(&mut self, verdict: Verdict, log: &LogId, index: u64, message: impl Into<String>) {
-        self.worsen_log_verdict(verdict, log);
-        self.push_or_count_omitted(verdict, Some(log), Some(index), message.into());
+        self.add(verdict, Some(log), Some(index), message.into());
     }
 
     /// Applies `verdict` to the overall result, even if the affected log is not in scope.
@@ -171,12 +168,14 @@ impl Findings {
         (self.list, self.omitted)
     }
 
-    fn worsen_log_verdict(&mut self, verdict: Verdict, log: &LogId) {
-        let worst = self.logs.entry(*log).or_insert(verdict);
+    /// Every finding counts for the verdict, even if the list has no room for it.
+    fn add(&mut self, verdict: Verdict, log: Option<&LogId>, index: Option<u64>, message: String) {
+        let worst = match log {
+            Some(log) => self.logs.entry(*log).or_insert(verdict),
+            None => self.bundles.get_or_insert(verdict),
+        };
         *worst = verdict.max(*worst);
-    }
 
-    fn push_or_count_omitted(&mut self, verdict: Verdict, log: Option<&LogId>, index: Option<u64>, message: String) {
         if self.list.len() >= FINDINGS_MAX {
             self.omitted += 1;
             if index.is_some() {

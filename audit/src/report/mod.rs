@@ -177,7 +177,7 @@ impl Report {
         let worst = compute_overall_verdict(&accumulator.findings, &self.logs);
 
         // Tell the reader what this audit cannot prove.
-        let mut limits = list_limitations(request, options, &self.logs);
+        let mut limits = list_limitations(request, options, &self);
         if !self.transfers.is_empty() {
             limits.push(LIMIT.to_owned());
         }
@@ -249,7 +249,7 @@ fn compute_overall_verdict(findings: &Findings, logs: &[LogReport]) -> Verdict {
 }
 
 /// Lists what no replay can prove, followed by what limits this one.
-fn list_limitations(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, logs: &[LogReport]) -> Vec<String> {
+fn list_limitations(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, report: &Report) -> Vec<String> {
     let mut list = vec![
         "Times come from each hub's own clock; only the order within a log is proved.".to_owned(),
         "Payloads were not seen: a commitment shows that a record was not changed, not that it is true.".to_owned(),
@@ -261,10 +261,8 @@ fn list_limitations(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, lo
         "The logs do not show what a hub does outside this system.".to_owned(),
     ];
 
-    let in_scope = || logs.iter().filter(|log| log.in_scope);
-
     // The logs end at different times. Only up to the earliest of them is the picture complete.
-    if let Some(newest) = in_scope().filter_map(|log| log.newest).min() {
+    if let Some(newest) = report.end_of_records() {
         list.push(format!(
             "The logs in scope are shown up to {}. Only a newer bundle from another hub can reveal later entries.",
             format_rfc3339(newest)
@@ -272,7 +270,7 @@ fn list_limitations(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, lo
     }
 
     // A verified decision shows who should have got the data, but not who really did.
-    if in_scope().any(|log| log.records.releases_confirmed > 0) {
+    if report.logs_in_scope().any(|log| log.records.releases_confirmed > 0) {
         list.push(
             "The recipients of keys and TLP:RED views are taken from the sender's own records. Only the receipts in \
                  other hubs' bundles can verify them."
@@ -281,13 +279,13 @@ fn list_limitations(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, lo
     }
 
     // An erased record leaves its log entry (leaf) behind, but its handling restrictions can no longer be read.
-    let erased: u64 = in_scope().map(|log| log.records.erased).sum();
+    let erased: u64 = report.logs_in_scope().map(|log| log.records.erased).sum();
     if erased > 0 {
         list.push(format!("The records of {erased} leaves were erased: their markings could not be compared."));
     }
 
     // An export for a certain period or certain hubs leaves the other records out.
-    let left_out: u64 = in_scope().map(|log| log.records.openings_out_of_scope).sum();
+    let left_out: u64 = report.logs_in_scope().map(|log| log.records.openings_out_of_scope).sum();
     if left_out > 0 {
         list.push(format!(
             "{left_out} private records are outside the scope and were not shown. A receipt, withdrawal or \
@@ -295,7 +293,7 @@ fn list_limitations(request: &ReplayRequest<'_>, options: &ReplayOptions<'_>, lo
         ));
     }
 
-    add_scope_limitations(&mut list, request, options, logs);
+    add_scope_limitations(&mut list, request, options, &report.logs);
     list
 }
 
