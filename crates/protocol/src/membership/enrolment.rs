@@ -283,11 +283,14 @@ impl CheckedEnrolment {
     }
 }
 
-fn build_hub_entry(body: &EnrolmentBody, manifest: &Canonical<LogManifest>) -> HubEntry {
+/// The roster's entry for a new log, with the keys of its manifest.
+pub(super) fn build_log_entry(manifest: &Canonical<LogManifest>) -> LogEntry {
     let log = manifest.value();
     let keys = vec![LogKeyPeriod { from: log.created, until: None, keys: log.keys.clone() }];
-    let log = LogEntry { id: LogManifest::log_id(manifest), origin: log.origin.as_str().to_owned(), keys };
+    LogEntry { id: LogManifest::log_id(manifest), origin: log.origin.as_str().to_owned(), keys }
+}
 
+fn build_hub_entry(body: &EnrolmentBody, manifest: &Canonical<LogManifest>) -> HubEntry {
     HubEntry {
         id: body.hub,
         country: body.country,
@@ -297,7 +300,7 @@ fn build_hub_entry(body: &EnrolmentBody, manifest: &Canonical<LogManifest>) -> H
         roles: Default::default(),
         tls_keys: vec![p384_spki_digest(&body.tls_key)],
         authentication_key: body.authentication_key.clone(),
-        logs: vec![log],
+        logs: vec![build_log_entry(manifest)],
         encryption_keys: body.encryption_keys.clone(),
         recovery_key: body.recovery_key.clone(),
         endpoints: body.endpoints.clone(),

@@ -7,8 +7,10 @@ use thiserror::Error;
 
 use super::chain::RosterChain;
 use super::digest::p384_spki_digest;
-use super::enrolment::{PossessionProofs, check_age, possession_bytes};
-use super::renewal::{NextLogKeys, RenewalError, check_log_accepts_new_keys, check_new_encryption_periods};
+use super::enrolment::{PossessionProofs, possession_bytes};
+use super::renewal::{
+    NextLogKeys, RenewalError, check_log_accepts_new_keys, check_new_encryption_periods, find_requesting_member,
+};
 use super::roster::{EncryptionKeyEntry, HubEntry, PqCustody};
 use super::rules::{RosterBodyError, check_body};
 use super::snapshot::VerifiedRoster;
@@ -203,12 +205,7 @@ impl RecoveryRequest {
         verifier: &dyn SignatureVerifier,
     ) -> Result<&'a HubEntry, RecoveryRequestError> {
         let body = self.body();
-        if body.consortium != roster.consortium() {
-            return Err(RenewalError::Consortium { expected: roster.consortium(), found: body.consortium }.into());
-        }
-        let hub = roster.hub(&body.hub).filter(|hub| hub.status.in_standing());
-        let hub = hub.ok_or(RenewalError::UnknownHub(body.hub))?;
-        check_age(body.created, now).map_err(|_| RenewalError::Age)?;
+        let hub = find_requesting_member(roster, body.consortium, body.hub, body.created, now)?;
 
         let message = signing_bytes(self.body.bytes());
         self.possession

@@ -8,8 +8,8 @@ use thiserror::Error;
 
 use super::chain::RosterChain;
 use super::digest::p384_spki_digest;
-use super::enrolment::{check_age, possession_bytes, require_all_keys_proven};
-use super::roster::{EncryptionKeyEntry, HubEntry, LogEntry};
+use super::enrolment::{build_log_entry, check_age, possession_bytes, require_all_keys_proven};
+use super::roster::{EncryptionKeyEntry, HubEntry};
 use super::snapshot::VerifiedRoster;
 use crate::codec::{self, Canonical, CodecError};
 use crate::diagnostic::ensure;
@@ -17,7 +17,6 @@ use crate::domain;
 use crate::envelope::encryption_key_id;
 use crate::ids::{ConsortiumId, HubId, LogId, SpkiDigest, UnixSeconds};
 use crate::limits::{ENROLMENT_BYTES_MAX, KEYS_PER_HUB_MAX, STATEMENT_BYTES_MAX};
-use crate::log::key_period::LogKeyPeriod;
 use crate::log::manifest::{LogManifest, PreviousGeneration, log_id_of};
 use crate::signing::{
     EncryptionPublicKey, LogKeys, LogSignatures, MlDsa65PublicKey, MlDsa65Signature, P384PublicKey, P384Signature,
@@ -173,11 +172,7 @@ impl RenewalRequest {
         verifier: &dyn SignatureVerifier,
     ) -> Result<RenewalBody, RenewalError> {
         let body: RenewalBody = codec::decode(&self.body, ENROLMENT_BYTES_MAX)?;
-        if body.consortium != roster.consortium() {
-            return Err(RenewalError::Consortium { expected: roster.consortium(), found: body.consortium });
-        }
-        let hub = find_current_member(roster, &body.hub)?;
-        check_age(body.created, now).map_err(|_| RenewalError::Age)?;
+        let hub = find_requesting_member(roster, body.consortium, body.hub, body.created, now)?;
 
         let is_listed = |key: &P384PublicKey| hub.tls_keys.contains(&p384_spki_digest(key));
         if !is_listed(&body.tls_key) && !body.next_tls_key.as_ref().is_some_and(is_listed) {
@@ -196,7 +191,7 @@ impl RenewalRequest {
         verifier: &dyn SignatureVerifier,
     ) -> Result<CheckedRenewal, RenewalError> {
         let body = self.authenticate(roster, now, verifier)?;
-        let hub = find_current_member(roster, &body.hub)?;
+        let hub = roster.hub(&body.hub).ok_or(RenewalError::UnknownHub(body.hub))?;
         if !hub.tls_keys.contains(&p384_spki_digest(&body.tls_key)) {
             return Err(RenewalError::TlsKey);
         }
@@ -221,49 +216,23 @@ impl RenewalRequest {
         // Every key signs the same message, and `possession` holds the signatures.
         let message = Self::signing_bytes(&self.body);
         let possession = &self.possession;
+        let p384 = |key: &P384PublicKey, proof: &P384Signature| verifier.verify_p384(key, &message, proof);
+        let ml_dsa = |key: &MlDsa65PublicKey, proof: &MlDsa65Signature| verifier.verify_ml_dsa_65(key, &message, proof);
+        let log = |next: &NextLogKeys, proof: &LogSignatures| next.keys.verify(verifier, &message, proof);
+
+        // If the roster already lists the next authentication key, that key's proof suffices.
+        let next_authentication = &body.next_authentication_key;
+        let is_next_listed = next_authentication.as_ref() == Some(&hub.authentication_key);
 
         // The error names the first key whose proof failed.
         let proofs = [
-            ("tls", verifier.verify_p384(&body.tls_key, &message, &possession.tls)),
-            ("next tls", possession.is_next_tls_proof_valid(body, &message, verifier)),
-            ("next authentication", possession.is_next_authentication_proof_valid(body, &message, verifier)),
-            ("authentication", possession.is_authentication_key_covered(hub, body, &message, verifier)),
-            ("log", possession.is_log_proof_valid(body, &message, verifier)),
+            ("tls", p384(&body.tls_key, &possession.tls)),
+            ("next tls", is_absent_or_proven(&body.next_tls_key, &possession.next_tls, p384)),
+            ("next authentication", is_absent_or_proven(next_authentication, &possession.next_authentication, ml_dsa)),
+            ("authentication", is_next_listed || ml_dsa(&hub.authentication_key, &possession.authentication)),
+            ("log", is_absent_or_proven(&body.log, &possession.log, log)),
         ];
         require_all_keys_proven(&proofs).map_err(RenewalError::Possession)
-    }
-}
-
-impl RenewalPossession {
-    fn is_next_tls_proof_valid(&self, body: &RenewalBody, message: &[u8], verifier: &dyn SignatureVerifier) -> bool {
-        is_absent_or_proven(&body.next_tls_key, &self.next_tls, |key, proof| verifier.verify_p384(key, message, proof))
-    }
-
-    fn is_next_authentication_proof_valid(
-        &self,
-        body: &RenewalBody,
-        message: &[u8],
-        verifier: &dyn SignatureVerifier,
-    ) -> bool {
-        is_absent_or_proven(&body.next_authentication_key, &self.next_authentication, |key, proof| {
-            verifier.verify_ml_dsa_65(key, message, proof)
-        })
-    }
-
-    /// Whether the roster's authentication key has signed, or is already the next key, whose proof the caller must check.
-    fn is_authentication_key_covered(
-        &self,
-        hub: &HubEntry,
-        body: &RenewalBody,
-        message: &[u8],
-        verifier: &dyn SignatureVerifier,
-    ) -> bool {
-        let is_next_listed = body.next_authentication_key.as_ref() == Some(&hub.authentication_key);
-        is_next_listed || verifier.verify_ml_dsa_65(&hub.authentication_key, message, &self.authentication)
-    }
-
-    fn is_log_proof_valid(&self, body: &RenewalBody, message: &[u8], verifier: &dyn SignatureVerifier) -> bool {
-        is_absent_or_proven(&body.log, &self.log, |next, proof| next.keys.verify(verifier, message, proof))
     }
 }
 
@@ -276,8 +245,19 @@ fn is_absent_or_proven<K, P>(key: &Option<K>, proof: &Option<P>, verify: impl Fn
     }
 }
 
-fn find_current_member<'a>(roster: &'a VerifiedRoster, hub: &HubId) -> Result<&'a HubEntry, RenewalError> {
-    roster.hub(hub).filter(|hub| hub.status.in_standing()).ok_or(RenewalError::UnknownHub(*hub))
+/// Returns the member that a request for new keys names, if the request is recent and for this consortium.
+pub(super) fn find_requesting_member(
+    roster: &VerifiedRoster,
+    consortium: ConsortiumId,
+    hub: HubId,
+    created: UnixSeconds,
+    now: UnixSeconds,
+) -> Result<&HubEntry, RenewalError> {
+    let expected = roster.consortium();
+    ensure(consortium == expected, RenewalError::Consortium { expected, found: consortium })?;
+    let member = roster.hub(&hub).filter(|hub| hub.status.in_standing()).ok_or(RenewalError::UnknownHub(hub))?;
+    check_age(created, now).map_err(|_| RenewalError::Age)?;
+    Ok(member)
 }
 
 /// Checks that the new TLS and authentication keys are unused. The next TLS key may already be listed for this hub.
@@ -523,10 +503,8 @@ impl CheckedSuccession {
 
     /// Lists the new log and ends the key period of the one before at `end`, which must be later than that log's last checkpoint.
     pub fn apply(&self, hub: &mut HubEntry, end: UnixSeconds) {
-        let log = self.manifest();
         hub.close_log_key_period(end);
-        let keys = vec![LogKeyPeriod { from: log.created, until: None, keys: log.keys.clone() }];
-        hub.logs.push(LogEntry { id: self.log_id(), origin: log.origin.as_str().to_owned(), keys });
+        hub.logs.push(build_log_entry(&self.manifest));
     }
 }
 

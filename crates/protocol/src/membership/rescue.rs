@@ -45,9 +45,7 @@ impl RescueProof {
         // is counted twice.
         let mut previous_log = None;
         for consent in &self.consents {
-            if previous_log.is_some_and(|previous| previous >= consent.log) {
-                return Err(RescueError::Order);
-            }
+            ensure(previous_log < Some(consent.log), RescueError::Order)?;
             previous_log = Some(consent.log);
             consent.agrees_to(before, digest, verifier)?;
         }
