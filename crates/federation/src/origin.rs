@@ -244,11 +244,7 @@ struct DecisionExtensions {
 ///
 /// An import that is not forwarded has no PUBLISH record, so its RELEASE record stores the proof for audits (spec 18.10).
 pub fn append_imported_share(table: &mut Vec<u8>, share: &PublishShare) {
-    // The map has fewer than 23 entries, so its first byte holds their number; this key sorts last.
-    if let Some(head) = table.first_mut() {
-        *head += 1;
-        table.extend([codec::encode(&EXTENSION_KEY), codec::encode(&ByteVec::from(share.to_bytes()))].concat());
-    }
+    codec::append_extension(table, EXTENSION_KEY, &ByteVec::from(share.to_bytes()));
 }
 
 /// Returns the encoded share that [`append_imported_share`] added to a decision table, if any.

@@ -15,7 +15,7 @@ use crate::input::MarkingClass;
 use crate::release::{Approver, ReleaseAudit, ReleaseError};
 
 /// The extension key of history, both in a decision table and in a PUBLISH share.
-const EXTENSION_KEY: u32 = 1002;
+const EXTENSION_KEY: u64 = 1002;
 
 /// The grant under which history is released.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
@@ -129,7 +129,7 @@ impl HistoryRecord {
     /// # Errors
     /// Fails if the table becomes too large.
     pub fn add_to_table(&self, table: &mut Vec<u8>) -> Result<(), ReleaseError> {
-        append_map_extension(table, self);
+        codec::append_extension(table, EXTENSION_KEY, self);
         if table.len() > RELEASE_AUDIT_BYTES_MAX { Err(ReleaseError::TooLarge { len: table.len() }) } else { Ok(()) }
     }
 
@@ -137,7 +137,7 @@ impl HistoryRecord {
     pub fn encode_share(&self, mut share: PublishShare) -> Vec<u8> {
         share.parents = Some(vec![ParentRef { log: self.parent.log, leaf: self.parent.leaf }]);
         let mut bytes = share.to_bytes();
-        append_map_extension(&mut bytes, &self.first_released);
+        codec::append_extension(&mut bytes, EXTENSION_KEY, &self.first_released);
         bytes
     }
 }
@@ -151,12 +151,4 @@ pub fn first_released(share: &[u8]) -> Option<UnixSeconds> {
         first_released: Option<UnixSeconds>,
     }
     minicbor::decode::<Extensions>(share).ok()?.first_released
-}
-
-fn append_map_extension(map: &mut Vec<u8>, value: &impl Encode<()>) {
-    // Both maps have fewer than 23 entries, so the first byte holds their number. This key sorts last.
-    if let Some(head) = map.first_mut() {
-        *head += 1;
-        map.extend([codec::encode(&EXTENSION_KEY), codec::encode(value)].concat());
-    }
 }

@@ -153,10 +153,8 @@ impl ReleaseAudit {
     /// As [`ReleaseAudit::to_bytes`].
     pub fn to_record(&self, interventions: Option<Interventions>) -> Result<Vec<u8>, ReleaseError> {
         let mut bytes = codec::encode(self);
-        if let (Some(interventions), Some(head)) = (interventions, bytes.first_mut()) {
-            // The map has fewer than 24 entries, so its first byte holds their number; the extension's key sorts last.
-            *head += 1;
-            bytes.extend([codec::encode(&Interventions::KEY), codec::encode(&interventions)].concat());
+        if let Some(interventions) = interventions {
+            codec::append_extension(&mut bytes, Interventions::KEY, &interventions);
         }
 
         if bytes.len() > RELEASE_AUDIT_BYTES_MAX {
@@ -478,7 +476,7 @@ pub struct Interventions {
 
 impl Interventions {
     /// The CBOR map key in a release record.
-    const KEY: u32 = 1000;
+    const KEY: u64 = 1000;
 
     /// `answered_signs` counts the hints of restricted content that a reviewer resolved. `None` if there is nothing to record.
     pub fn new(overrides: Option<Overrides>, answered_signs: Option<u64>) -> Option<Self> {

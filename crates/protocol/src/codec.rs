@@ -169,6 +169,15 @@ pub(crate) fn encode_with_extension<T: Encode<()>, E: Encode<()>>(map: &T, key: 
     encode_map_entries(&entries)
 }
 
+/// Adds an extension to an encoded map without reading it. The map must have fewer than 23 entries, so that its first
+/// byte holds their number, and only lower keys.
+pub fn append_extension(map: &mut Vec<u8>, key: u64, extension: &impl Encode<()>) {
+    if let Some(head) = map.first_mut() {
+        *head += 1;
+        map.extend([encode(&key), encode(extension)].concat());
+    }
+}
+
 /// Decodes the extension `key` of an encoded map. A malformed one reads as absent, as it does to earlier releases.
 pub(crate) fn decode_extension<E: Encode<()> + for<'b> Decode<'b, ()>>(map: &[u8], key: u64) -> Option<E> {
     decode(map_entries(map).ok()?.remove(&key)?, map.len()).ok()
