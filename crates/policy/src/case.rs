@@ -105,8 +105,8 @@ impl fmt::Display for ExpectedDecision {
 /// Parses `question`, which defaults to `release`.
 fn read_action(fields: &mut CaseTableReader<'_>) -> Result<PolicyAction, CaseError> {
     let Some(name) = fields.read_text("question")? else { return Ok(PolicyAction::Release) };
-    let Some(question) = PolicyAction::ALL.into_iter().find(|question| question.action() == name) else {
-        let expected = PolicyAction::ALL.map(PolicyAction::action).join(", ");
+    let Some(question) = PolicyAction::ALL.into_iter().find(|question| question.name() == name) else {
+        let expected = PolicyAction::ALL.map(PolicyAction::name).join(", ");
         return Err(CaseError::Value { name: "question".to_owned(), value: name, expected });
     };
     Ok(question)

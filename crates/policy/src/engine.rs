@@ -152,7 +152,7 @@ impl Engine {
     /// Whether a rule takes part in the decisions about an action.
     pub(crate) fn has_rule_for(&self, action: PolicyAction, rule: &str) -> bool {
         self.policies_by_action
-            .get(action.action())
+            .get(action.name())
             .is_some_and(|set| set.policies.policy(&PolicyId::new(rule)).is_some())
     }
 
@@ -199,7 +199,7 @@ impl Engine {
         };
 
         let CedarInputs { exact, generalised } = self.build_cedar_inputs(input, None)?;
-        match find(input.question.action()) {
+        match find(input.question.name()) {
             Some((action, policy)) => Some((action, policy, generalised.unwrap_or(exact))),
             None => find(OBLIGE).map(|(action, policy)| (action, policy, exact)),
         }
@@ -252,7 +252,7 @@ impl Engine {
     fn try_evaluate(&self, input: &DecisionInput, schema: Option<&Schema>) -> Option<Decision> {
         let question = input.question;
         let CedarInputs { exact, generalised } = self.build_cedar_inputs(input, schema)?;
-        let response = self.run_authorizer(generalised.as_ref().unwrap_or(&exact), question.action(), schema)?;
+        let response = self.run_authorizer(generalised.as_ref().unwrap_or(&exact), question.name(), schema)?;
         let mut rule_ids = collect_deciding_rule_ids(&response);
         if response.decision() == CedarDecision::Deny {
             if rule_ids.is_empty() {

@@ -12,12 +12,13 @@ use cresset_protocol::membership::roster::HubStatus;
 use cresset_protocol::object::marking::{HeldReason, IdentifierRole, Tlp};
 use serde_json::Value;
 
+use crate::cedar::is_expired;
 use crate::condition::CedarRequest;
 use crate::decision::{Obligation, Outcome, Rule};
 use crate::engine::Engine;
 use crate::input::{DecisionContext, DecisionInput, HubPrincipal, MarkingClass, Principal};
 use crate::plan::CONTAINER_HELD;
-use crate::release::{RecordedDecision, ReleaseAudit};
+use crate::release::ReleaseAudit;
 
 const STRIP: Obligation = Obligation::StripAttribution;
 
@@ -62,57 +63,23 @@ pub fn explain(engine: &Engine, table: &ReleaseAudit, recipient: usize) -> Vec<D
         let Some(input) = table.input(class, recipient) else { continue };
         let is_released = released.contains(&class);
 
-        explanations.push(if is_released {
-            explain_released(engine, &input, answer, units, strips_attribution)
+        // Even permitted units are withheld if the recipient may not have the object's container.
+        let is_container_held = !is_released && answer.outcome == Outcome::Permit;
+        let rule_ids = if is_container_held { vec![CONTAINER_HELD.to_owned()] } else { answer.rules.clone() };
+        let explain_rule = |id: &String| {
+            Some(RuleExplanation { rule: engine.rule(id)?.clone(), inputs: decisive_inputs(engine, &input, id) })
+        };
+        let reasons = rule_ids.iter().filter_map(explain_rule).collect();
+
+        let (outcome, obligations) = if is_released {
+            (Outcome::Permit, answer.obligations.iter().copied().chain(strips_attribution.then_some(STRIP)).collect())
         } else {
-            // Withheld: by a rule of its own, or because the hub may not have the object at all.
-            explain_withheld(engine, &input, answer, units)
-        });
+            (Outcome::Forbid, BTreeSet::new())
+        };
+        explanations.push(DecisionExplanation { units, outcome, reasons, obligations });
     }
 
     explanations.sort_by(|a, b| a.units.cmp(&b.units));
-    explanations
-}
-
-/// Explains why `units` are released: the rules that permit it, and the conditions attached (obligations).
-fn explain_released(
-    engine: &Engine,
-    input: &DecisionInput,
-    answer: &RecordedDecision,
-    units: Vec<u32>,
-    strips_attribution: bool,
-) -> DecisionExplanation {
-    let mut obligations = answer.obligations.clone();
-    if strips_attribution {
-        obligations.insert(STRIP);
-    }
-    let reasons = explain_rules(engine, input, &answer.rules);
-    DecisionExplanation { units, outcome: Outcome::Permit, reasons, obligations }
-}
-
-/// Explains why `units` are withheld. Even permitted ones are, if the recipient may not have the object's container.
-fn explain_withheld(
-    engine: &Engine,
-    input: &DecisionInput,
-    answer: &RecordedDecision,
-    units: Vec<u32>,
-) -> DecisionExplanation {
-    let reasons = if answer.outcome == Outcome::Permit {
-        explain_rules(engine, input, &[CONTAINER_HELD.to_owned()])
-    } else {
-        explain_rules(engine, input, &answer.rules)
-    };
-    DecisionExplanation { units, outcome: Outcome::Forbid, reasons, obligations: BTreeSet::new() }
-}
-
-/// Explains those of the rules that the engine knows.
-fn explain_rules(engine: &Engine, input: &DecisionInput, rule_ids: &[String]) -> Vec<RuleExplanation> {
-    let mut explanations = Vec::new();
-    for id in rule_ids {
-        if let Some(rule) = engine.rule(id) {
-            explanations.push(RuleExplanation { rule: rule.clone(), inputs: decisive_inputs(engine, input, id) });
-        }
-    }
     explanations
 }
 
@@ -246,7 +213,7 @@ fn find_minimal_change_sets(
         }
 
         // If naming the hub is enough, there is no point in suggesting that together with something else.
-        if includes_known_solution(&changes, &solutions) {
+        if solutions.iter().any(|known| known.iter().all(|change| contains_same_change_variant(&changes, change))) {
             continue;
         }
 
@@ -257,11 +224,6 @@ fn find_minimal_change_sets(
     }
 
     solutions
-}
-
-/// Returns whether `changes` has every kind of change in one of `solutions`, and so is not minimal.
-fn includes_known_solution(changes: &[SuggestedChange], solutions: &[Vec<SuggestedChange>]) -> bool {
-    solutions.iter().any(|solution| solution.iter().all(|change| contains_same_change_variant(changes, change)))
 }
 
 /// Whether `way` has a change of the same variant. Once a stricter label suffices, laxer ones need not be suggested.
@@ -318,22 +280,12 @@ fn list_candidate_changes(input: &DecisionInput, groups: &BTreeSet<GroupId>) -> 
     }
 
     // Change the hub's own standing, for example by adding it to a group.
-    changes.extend(list_membership_changes(marking, hub));
-    changes
-}
-
-/// Lists the changes to the memberships of `hub` that could let it receive the content.
-fn list_membership_changes(marking: &MarkingClass, hub: &HubPrincipal) -> Vec<SuggestedChange> {
-    let mut changes = Vec::new();
     if let Some(marked_groups) = &marking.groups {
-        for group in marked_groups.difference(&hub.groups).take(GROUPS_MAX) {
-            changes.push(SuggestedChange::JoinGroup(*group));
-        }
+        changes.extend(marked_groups.difference(&hub.groups).take(GROUPS_MAX).copied().map(SuggestedChange::JoinGroup));
     }
     if hub.status != HubStatus::Active {
         changes.push(SuggestedChange::ActiveMember);
     }
-
     changes
 }
 
@@ -353,19 +305,7 @@ fn list_marking_changes(
         changes.push(SuggestedChange::CorrectLabel);
     }
 
-    changes.extend(list_audience_changes(marking, hub));
-
-    let is_expired = marking.destroy_by.is_some_and(|deadline| deadline <= situation.now);
-    if is_expired {
-        changes.push(SuggestedChange::KeepLonger);
-    }
-
-    changes
-}
-
-/// Lists the ways to widen the audience of `marking` towards `hub`.
-fn list_audience_changes(marking: &MarkingClass, hub: &HubPrincipal) -> Vec<SuggestedChange> {
-    let mut changes = Vec::new();
+    // Widen the audience towards the hub.
     let is_for_other_countries = marking.releasable_to.as_ref().is_some_and(|list| !list.contains(&hub.country));
     if is_for_other_countries || marking.not_releasable_to.contains(&hub.country) {
         changes.push(SuggestedChange::AllowCountry(hub.country));
@@ -376,12 +316,12 @@ fn list_audience_changes(marking: &MarkingClass, hub: &HubPrincipal) -> Vec<Sugg
     if marking.groups.is_some() {
         changes.push(SuggestedChange::LiftGroups);
     }
+    changes.extend(Tlp::ALL.into_iter().filter(|tlp| *tlp < marking.tlp).map(Reverse).map(SuggestedChange::Relabel));
 
-    for tlp in Tlp::ALL {
-        if tlp < marking.tlp {
-            changes.push(SuggestedChange::Relabel(Reverse(tlp)));
-        }
+    if is_expired(marking, situation) {
+        changes.push(SuggestedChange::KeepLonger);
     }
+
     changes
 }
 

@@ -22,7 +22,7 @@ pub use cresset_protocol::object::sector::Sector;
 pub use situation::{Anchoring, DecisionContext, ExportSurface, Lane, ObjectFacts, OriginHub};
 
 cresset_protocol::states! {
-    /// The action that a decision is about.
+    /// The action that a decision is about, with its name in Cedar.
     #[derive(PartialOrd, Ord, Hash, Encode, Decode)]
     #[cbor(index_only)]
     PolicyAction {
@@ -60,11 +60,6 @@ impl PolicyAction {
     /// Whether a permit discloses content, so that obligations apply.
     pub(crate) const fn discloses_content(self) -> bool {
         matches!(self, Self::Release | Self::Serve | Self::Export | Self::Train)
-    }
-
-    /// The Cedar action.
-    pub const fn action(self) -> &'static str {
-        self.name()
     }
 }
 

@@ -32,7 +32,7 @@ fn every_question_can_be_asked() {
             _ => json!({ "kind": "constituent", "sector": "health" }),
         };
         let case = json!({
-            "question": question.action(), "resource": { "tlp": "CLEAR" }, "principal": principal,
+            "question": question.name(), "resource": { "tlp": "CLEAR" }, "principal": principal,
             "context": { "ownCountry": "AT", "surface": "csv" }, "expect": "released",
         });
         assert!(read(&case).unwrap().input.is_well_formed(), "{question:?}");

@@ -352,7 +352,7 @@ impl Question {
             Self::Export(kind, _) => json!({ "kind": kind.word(), "needToKnow": true }),
         };
         let mut case = json!({
-            "question": self.action().action(),
+            "question": self.action().name(),
             "expect": "held",
             "principal": principal,
             "resource": { "tlp": "CLEAR", "pap": "CLEAR" },

@@ -26,8 +26,8 @@ use crate::input::{Anchoring, CarrierScope, ClientKind, ExportSurface, Lane, Per
 use crate::sharing::{self, SharingTable};
 use crate::statement;
 
-const RELAY: &str = PolicyAction::Relay.action();
-const WITHDRAW: &str = PolicyAction::Withdraw.action();
+const RELAY: &str = PolicyAction::Relay.name();
+const WITHDRAW: &str = PolicyAction::Withdraw.name();
 /// Rules without `@rank` are reported after ranked ones.
 const RANK_DEFAULT: u32 = 1_000;
 
@@ -49,7 +49,7 @@ fn validate_layers_and_get_baseline(bundles: &[PolicyBundle]) -> Result<&PolicyB
 }
 
 fn list_action_names() -> impl Iterator<Item = &'static str> {
-    PolicyAction::ALL.into_iter().map(PolicyAction::action).chain([OBLIGE, LABEL])
+    PolicyAction::ALL.into_iter().map(PolicyAction::name).chain([OBLIGE, LABEL])
 }
 
 /// Builds an engine one bundle at a time.
