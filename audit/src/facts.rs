@@ -73,7 +73,7 @@ impl ReleaseFacts {
 
     /// Whether somebody other than the publisher approved it.
     pub(crate) fn has_second_person(&self) -> bool {
-        self.approval.iter().any(|approval| approval.approvers.iter().any(|person| person.user != approval.publisher))
+        self.approval.as_deref().is_some_and(Approval::has_second_person)
     }
 
     /// The strictest label released to any hub.

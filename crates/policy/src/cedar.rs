@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use cedar_policy::{
     Context, Entities, Entity, EntityId, EntityTypeName, EntityUid, Request, RestrictedExpression as Expr, Schema,
 };
-use cresset_protocol::ids::{Country, GroupId, HubId};
+use cresset_protocol::ids::{Country, GroupId, HubId, UnixSeconds};
 use cresset_protocol::object::marking::Tlp;
 
 use crate::error::EngineError;
@@ -181,22 +181,10 @@ impl EntityBuilder {
         let ResourceInputs { class, object, own_country, embargoed, expired, identifier } = inputs;
 
         // An object without a recorded origin is this hub's own.
-        let origin_country = match object.origin {
-            Some(origin) => origin.country,
-            None => *own_country,
-        };
+        let origin_country = object.origin.map_or(*own_country, |origin| origin.country);
 
         // Only own objects have a source.
-        let source = match object.origin {
-            Some(_) => "",
-            None => object.source.as_deref().unwrap_or(OPERATORS),
-        };
-
-        // Why the data waits for a person's review. An empty string means that it does not.
-        let hold_reason = match class.held {
-            Some(reason) => encode_enum(reason),
-            None => encode_text(""),
-        };
+        let source = if object.origin.is_some() { "" } else { object.source.as_deref().unwrap_or(OPERATORS) };
 
         let mut attributes = build_record([
             ("kind", encode_enum(object.kind)),
@@ -214,8 +202,8 @@ impl EntityBuilder {
             ("personalData", Expr::new_set(class.findings.personal_data.iter().map(|data| encode_enum(*data)))),
             ("victimCountries", encode_countries(&class.findings.victim_countries)),
             ("victimSectors", Expr::new_set(class.findings.victim_sectors.iter().map(|sector| encode_enum(*sector)))),
-            // Further conditions on when and how it may be used.
-            ("held", hold_reason),
+            // Further conditions on when and how it may be used. `held` is empty unless it waits for a review.
+            ("held", encode_text(class.held.map_or("", PolicyEnum::word))),
             ("classified", Expr::new_bool(class.classified)),
             ("exercise", Expr::new_bool(class.exercise)),
             ("stripAttribution", Expr::new_bool(class.strip_attribution)),
@@ -227,31 +215,19 @@ impl EntityBuilder {
         ]);
 
         // Cedar has no null. An absent attribute is left out, and rules test for it with `has`.
-        for (key, value) in self.list_optional_attributes(class, object) {
-            if let Some(value) = value {
-                attributes.insert(key.to_owned(), value);
-            }
-        }
-        attributes
-    }
-
-    /// Lists the `resource.*` attributes that may be absent.
-    fn list_optional_attributes(
-        &self,
-        class: &MarkingClass,
-        object: &ObjectFacts,
-    ) -> [(&'static str, Option<Expr>); 9] {
-        [
+        let optional = [
             ("origin", object.origin.map(|origin| Expr::new_entity_uid(self.build_hub_uid(&origin.hub)))),
             ("notice", (object.source.as_deref() == Some(NOTICES)).then(|| Expr::new_bool(true))),
-            ("logged", object.logged.map(|time| encode_seconds(time.0))),
+            ("logged", object.logged.map(encode_seconds)),
             ("anchoring", object.anchoring.map(encode_enum)),
             ("releasableTo", class.releasable_to.as_ref().map(encode_countries)),
             ("releasableToHubs", class.releasable_to_hubs.as_ref().map(|hubs| self.encode_hubs(hubs))),
             ("groups", class.groups.as_ref().map(encode_groups)),
-            ("notBefore", class.not_before.map(|time| encode_seconds(time.0))),
-            ("destroyBy", class.destroy_by.map(|time| encode_seconds(time.0))),
-        ]
+            ("notBefore", class.not_before.map(encode_seconds)),
+            ("destroyBy", class.destroy_by.map(encode_seconds)),
+        ];
+        attributes.extend(optional.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
+        attributes
     }
 
     /// Describes the circumstances of a decision to the Cedar policy engine, as the attributes that rules read
@@ -261,7 +237,7 @@ impl EntityBuilder {
 
         // Every action gets the time, the priority (lane) and the deciding hub's country.
         let mut context = build_record([
-            ("now", encode_seconds(situation.now.0)),
+            ("now", encode_seconds(situation.now)),
             ("lane", encode_enum(situation.lane)),
             ("ownCountry", encode_country(&situation.own_country)),
         ]);
@@ -293,11 +269,7 @@ impl EntityBuilder {
 
             // Handing data out: through which channel, such as a block list? Empty if none is given.
             PolicyAction::Export => {
-                let surface = match situation.surface {
-                    Some(surface) => encode_enum(surface),
-                    None => encode_text(""),
-                };
-                insert("surface", surface);
+                insert("surface", encode_text(situation.surface.map_or("", PolicyEnum::word)));
             }
             PolicyAction::Serve | PolicyAction::Train | PolicyAction::Read => {}
         }
@@ -376,8 +348,8 @@ fn encode_enum(value: impl PolicyEnum) -> Expr {
 }
 
 /// Saturates at `i64::MAX`, because Cedar's integers are signed.
-fn encode_seconds(value: u64) -> Expr {
-    Expr::new_long(i64::try_from(value).unwrap_or(i64::MAX))
+fn encode_seconds(time: UnixSeconds) -> Expr {
+    Expr::new_long(i64::try_from(time.0).unwrap_or(i64::MAX))
 }
 
 fn encode_country(country: &Country) -> Expr {

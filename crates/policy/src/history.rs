@@ -41,13 +41,8 @@ impl HistoryScope {
             return BTreeSet::new();
         }
 
-        let mut covered = BTreeSet::new();
-        for (index, class) in (0u32..).zip(&table.classes) {
-            if self.covers_class(class, is_addressed) {
-                covered.insert(index);
-            }
-        }
-        covered
+        let covered = (0u32..).zip(&table.classes).filter(|(_, class)| self.covers_class(class, is_addressed));
+        covered.map(|(index, _)| index).collect()
     }
 
     /// Returns whether the grant covers a marking class. `is_addressed` says that the release went to the grant's group.

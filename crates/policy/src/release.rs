@@ -333,8 +333,7 @@ impl ReleaseAudit {
         let names_terms = self.engine.contains(TERMS_SUFFIX);
         require_consistent(self.has_terms() == names_terms, "the engine's name does not match the source and ceiling")?;
 
-        let container = self.container_class().and_then(|class| self.classes.get(class as usize));
-        let is_flag_consistent = container.is_some_and(|container| container.exercise == *exercise);
+        let is_flag_consistent = self.container_marking().is_some_and(|container| container.exercise == *exercise);
         require_consistent(is_flag_consistent, "the exercise flag does not match the container's marking")
     }
 
@@ -427,6 +426,13 @@ pub struct Approval {
     pub approvers: Vec<Approver>,
 }
 
+impl Approval {
+    /// Whether somebody other than the publisher approved.
+    pub fn has_second_person(&self) -> bool {
+        self.approvers.iter().any(|approver| approver.user != self.publisher)
+    }
+}
+
 /// The differences between the submitted document and the object that policy evaluated, as claimed by the hub.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
@@ -448,7 +454,8 @@ pub struct Overrides {
 impl Overrides {
     /// Reads the operator's overrides from an encoded release record.
     pub fn of_record(record: &[u8]) -> Option<Self> {
-        Some(Interventions::of_record(record)?.to_overrides()).filter(|overrides| *overrides != Self::default())
+        let Interventions { label, distribution, stated_version, user, .. } = Interventions::of_record(record)?;
+        Some(Self { label, distribution, stated_version, user }).filter(|overrides| *overrides != Self::default())
     }
 }
 
@@ -495,11 +502,6 @@ impl Interventions {
             interventions: Option<Interventions>,
         }
         minicbor::decode::<Extensions>(record).ok()?.interventions
-    }
-
-    fn to_overrides(self) -> Overrides {
-        let Self { label, distribution, stated_version, user, .. } = self;
-        Overrides { label, distribution, stated_version, user }
     }
 }
 

@@ -150,7 +150,10 @@ impl EngineBuilder {
 
     /// Checks one Cedar policy and its annotations, and adds it to the set of each action that it covers.
     fn add_policy(&mut self, bundle: &PolicyBundle, policy: &Policy) -> Result<(), EngineError> {
-        let annotation_error = |fault| build_annotation_error(bundle, policy, fault);
+        let annotation_error = |fault| {
+            let name = policy.annotation("id").map_or_else(|| policy.id().to_string(), str::to_owned);
+            EngineError::Annotation { bundle: bundle.name.clone(), policy: name, fault }
+        };
 
         let rule = self.parse_rule(bundle.layer, policy).map_err(annotation_error)?;
         let id = rule.id.clone();
@@ -250,11 +253,9 @@ impl EngineBuilder {
     fn parse_default_tlp(&self, policy: &Policy) -> Result<Option<Tlp>, RuleAnnotationError> {
         let labels = policy.effect() == Effect::Permit && self.has_only_action(policy, LABEL);
         match (policy.annotation("tlp"), labels) {
-            (Some("GREEN"), true) => Ok(Some(Tlp::Green)),
-            (Some("AMBER"), true) => Ok(Some(Tlp::Amber)),
-            (Some("AMBER+STRICT"), true) => Ok(Some(Tlp::AmberStrict)),
-            (Some("RED"), true) => Ok(Some(Tlp::Red)),
-            (Some(_), true) => Err(RuleAnnotationError::TlpUnknown),
+            (Some(word), true) => {
+                Tlp::from_word(word).filter(|tlp| *tlp != Tlp::Clear).map(Some).ok_or(RuleAnnotationError::TlpUnknown)
+            }
             (None, false) => Ok(None),
             _ => Err(RuleAnnotationError::TlpMisplaced),
         }
@@ -322,24 +323,12 @@ fn reads_attribute(json: &Value, owner: &str, attribute: &str) -> bool {
             "Var" => operand == owner,
             // A rule can also reach the resource by its id.
             "." | "has" if operand.get("attr").is_some_and(|name| name == attribute) => true,
-            "." | "has" if operand.get("left").and_then(variable_name) == Some(owner) => false,
+            "." | "has" if operand.pointer("/left/Var").is_some_and(|name| name == owner) => false,
             _ => reads_attribute(operand, owner, attribute),
         }),
         Value::Array(items) => items.iter().any(|item| reads_attribute(item, owner, attribute)),
         _ => false,
     }
-}
-
-fn variable_name(json: &Value) -> Option<&str> {
-    json.get("Var")?.as_str()
-}
-
-fn build_annotation_error(bundle: &PolicyBundle, policy: &Policy, fault: RuleAnnotationError) -> EngineError {
-    let id = match policy.annotation("id") {
-        Some(id) => id.to_owned(),
-        None => policy.id().to_string(),
-    };
-    EngineError::Annotation { bundle: bundle.name.clone(), policy: id, fault }
 }
 
 fn build_policy_text_error(bundle: &PolicyBundle, reason: impl fmt::Display) -> EngineError {
@@ -393,23 +382,16 @@ struct ImpossibleComparison {
 fn find_impossible_comparison(policy: &Value) -> Option<ImpossibleComparison> {
     match policy {
         Value::Object(map) => {
-            if let Some(found) = find_impossible_entity_id(policy) {
-                return Some(found);
-            }
-            map.iter().find_map(|(operator, operand)| find_impossible_comparison_in_operation(operator, operand))
+            let find_in_operation = |(operator, operand): (&String, &Value)| {
+                let compared =
+                    if COMPARISONS.contains(&operator.as_str()) { find_impossible_operand(operand) } else { None };
+                compared.or_else(|| find_impossible_comparison(operand))
+            };
+            find_impossible_entity_id(policy).or_else(|| map.iter().find_map(find_in_operation))
         }
         Value::Array(items) => items.iter().find_map(find_impossible_comparison),
         _ => None,
     }
-}
-
-fn find_impossible_comparison_in_operation(operator: &str, operand: &Value) -> Option<ImpossibleComparison> {
-    if COMPARISONS.contains(&operator)
-        && let Some(found) = find_impossible_operand(operand)
-    {
-        return Some(found);
-    }
-    find_impossible_comparison(operand)
 }
 
 /// Finds an entity id that no input can have. Cedar checks action ids itself.

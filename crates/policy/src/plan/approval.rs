@@ -70,8 +70,11 @@ impl ReleaseAudit {
             return Err(ApprovalError::Order);
         }
 
-        let has_second = approval.approvers.iter().any(|approver| approver.user != approval.publisher);
-        if self.needs_second_person() && !has_second { Err(ApprovalError::SamePerson) } else { Ok(()) }
+        if self.needs_second_person() && !approval.has_second_person() {
+            Err(ApprovalError::SamePerson)
+        } else {
+            Ok(())
+        }
     }
 }
 
