@@ -323,15 +323,11 @@ impl<'s> Bundle<'s> {
             "policy" => PolicyDigest::from_hex(rest.strip_suffix(".cbor")?).ok().map(|_| POLICY_BYTES_MAX),
             "logs" => {
                 let (id, rest) = rest.split_once('/')?;
-                let log = self.find_log(&LogId::from_hex(id).ok()?)?;
-                log_file_size_limit(rest, log.size)
+                let at = self.manifest.logs.binary_search_by_key(&LogId::from_hex(id).ok()?, |log| log.log).ok()?;
+                log_file_size_limit(rest, self.manifest.logs.get(at)?.size)
             }
             _ => None,
         }
-    }
-
-    fn find_log(&self, id: &LogId) -> Option<&BundledLog> {
-        self.manifest.logs.binary_search_by_key(id, |log| log.log).ok().and_then(|at| self.manifest.logs.get(at))
     }
 }
 

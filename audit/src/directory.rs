@@ -235,7 +235,7 @@ impl JoinedSource for JoinedFiles {
     }
 
     fn has_audit_parts(&self, log: &LogId) -> bool {
-        self.logs.get(log).is_some_and(JoinedLog::has_audit_parts)
+        self.logs.get(log).is_some_and(|log| !log.audit_parts.is_empty())
     }
 
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, BundleReadError> {
@@ -454,10 +454,6 @@ impl JoinedLog {
         let Some(level) = self.upper_levels.get(usize::from(upper)) else { return Ok(None) };
         let Ok(index) = usize::try_from(tile.index) else { return Ok(None) };
         Ok(level.chunks(TILE_WIDTH as usize).nth(index).map(concatenate))
-    }
-
-    fn has_audit_parts(&self) -> bool {
-        !self.audit_parts.is_empty()
     }
 
     /// The paths that a replay finds by listing a directory.

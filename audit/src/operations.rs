@@ -296,7 +296,7 @@ fn overlaps_audited_period(cx: &ReplayContext<'_>, notice: &Notice) -> bool {
     let (Notice::Silence { from, until, .. }
     | Notice::ClockJump { from, until, .. }
     | Notice::ExpiredRoster { from, until, .. }) = notice;
-    cx.period.since.is_none_or(|start| start.0 <= *until) && cx.period.until.is_none_or(|end| *from <= end.0)
+    cx.period.overlaps(*from, Some(*until))
 }
 
 fn find_expired_rosters(chain: &RosterChain, logs: &[&LogReplay]) -> Vec<Notice> {

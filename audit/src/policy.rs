@@ -5,6 +5,7 @@ use cresset_policy::release::ReleaseError;
 use cresset_policy::replay::{ReplayResult, replay};
 use cresset_policy::{BundleSet, HubPrincipal, Interventions, Lane, Layer, ReleaseAudit};
 use cresset_protocol::codec;
+use cresset_protocol::hash::sha256;
 use cresset_protocol::ids::{HubId, LeafIndex, PolicyDigest};
 use cresset_protocol::limits::RELEASE_AUDIT_BYTES_MAX;
 use cresset_protocol::log::leaf::Leaf;
@@ -15,7 +16,6 @@ use cresset_protocol::membership::chain::RosterChain;
 use cresset_protocol::membership::roster::{HubEntry, HubStatus};
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde::Serialize;
-use sha2::{Digest, Sha256};
 
 use crate::bundle::AUDIT_FRAME_BYTES;
 use crate::formatting::{format_error, sanitise_for_terminal};
@@ -196,13 +196,7 @@ pub(crate) fn evaluate_release(
     }
 
     // Then check that the policy gives the logged results for these inputs.
-    let decisions = match replay_decisions(&table, policies) {
-        Ok(count) => Some(count),
-        Err(fault) => {
-            faults.push(fault);
-            None
-        }
-    };
+    let decisions = replay_decisions(&table, policies).map_err(|fault| faults.push(fault)).ok();
 
     // The release stays open until the entries that carry it out have been compared with it.
     let open = OpenRelease::new(index, share, Some(&table));
@@ -211,7 +205,7 @@ pub(crate) fn evaluate_release(
 
 /// Decodes a decision table, after checking that it is the one that the RELEASE names.
 fn verify_and_decode_table(bytes: &[u8], share: &ReleaseShare) -> Result<ReleaseAudit, (Verdict, String)> {
-    if <[u8; 32]>::from(Sha256::digest(bytes)) != share.audit_digest {
+    if sha256(&[bytes]) != share.audit_digest {
         return Err((Verdict::Invalid, "the RELEASE names another decision table".to_owned()));
     }
 

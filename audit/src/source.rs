@@ -338,9 +338,9 @@ impl BundleSource for TarBundle {
         let io_error = |kind| SourceError::Io { path: path.to_owned(), kind };
         let member = self.find_member(path).ok_or_else(|| io_error(io::ErrorKind::NotFound))?;
 
-        let bytes = usize::try_from(member.bytes).ok().filter(|bytes| *bytes <= max);
-        let mut content = vec![0; bytes.ok_or_else(|| SourceError::TooLarge { path: path.to_owned(), max })?];
+        check_size(path, member.bytes, max)?;
 
+        let mut content = vec![0; member.bytes as usize];
         self.file.read_exact_at(&mut content, member.offset).map_err(|error| io_error(error.kind()))?;
         Ok(content)
     }

@@ -101,16 +101,11 @@ impl OriginProofStatus {
 impl TransferRecords {
     /// Records one per-recipient view of an import. Across a version's views, the worst origin proof result is kept.
     pub(crate) fn record_import(&mut self, identity: TransferredObjectId, view: LoggedImport) {
-        match self.imports.get_mut(&identity) {
-            Some(first) => {
-                first.latest = view.latest;
-                first.tlp = first.tlp.max(view.tlp);
-                first.proof = first.proof.max(view.proof);
-            }
-            None => {
-                self.imports.insert(identity, view);
-            }
-        }
+        let LoggedImport { latest, tlp, proof, .. } = view;
+        let first = self.imports.entry(identity).or_insert(view);
+        first.latest = latest;
+        first.tlp = first.tlp.max(tlp);
+        first.proof = first.proof.max(proof);
     }
 
     /// Discards the data of leaves from index `size` on, because no valid checkpoint covers them.

@@ -4,7 +4,7 @@ use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::membership::snapshot::VerifiedRoster;
 use serde_json::Value;
 
-use super::output::{QueryTable, Row, into_row_generator, overlaps_period, to_time_cell};
+use super::output::{QueryTable, Row, into_row_generator, to_time_cell};
 use crate::formatting::{format_count, format_rfc3339, sanitise_for_terminal};
 use crate::history::AuditHistory;
 use crate::membership::{MembershipPeriod, list_membership_periods};
@@ -16,14 +16,12 @@ const COLUMNS: &[&str] = &["kind", "country", "name", "status", "since", "until"
 /// Lists each status that a member had during `period`, followed by the suspensions of hubs.
 pub(super) fn build_table<'h>(history: &AuditHistory, report: &Report, period: &Period) -> QueryTable<'h> {
     let roster = history.chain.current();
-    let terms = list_membership_periods(&history.chain)
-        .into_iter()
-        .filter(|term| overlaps_period(period, term.since, term.until));
+    let terms =
+        list_membership_periods(&history.chain).into_iter().filter(|term| period.overlaps(term.since, term.until));
     let mut rows: Vec<Row> = terms.map(build_row).collect();
 
     let suspensions = report.rosters.iter().flat_map(|rosters| &rosters.suspensions);
-    for suspension in suspensions.filter(|suspension| overlaps_period(period, suspension.from, Some(suspension.until)))
-    {
+    for suspension in suspensions.filter(|suspension| period.overlaps(suspension.from, Some(suspension.until))) {
         rows.push(build_suspension_row(suspension, &roster));
     }
 

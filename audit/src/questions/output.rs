@@ -2,7 +2,6 @@
 
 use std::io::{self, Write};
 
-use cresset_protocol::log::bundle_signature::Period;
 use serde::Serialize;
 use serde_json::Value;
 use thiserror::Error;
@@ -192,12 +191,6 @@ pub(super) fn to_time_cell(seconds: impl Into<Option<u64>>) -> Value {
 /// Whether `value` passes the filter. An empty filter matches everything.
 pub(super) fn passes_filter<T: PartialEq>(wanted: &[T], value: &T) -> bool {
     wanted.is_empty() || wanted.contains(value)
-}
-
-/// Whether a possibly open-ended interval overlaps `period`.
-pub(super) fn overlaps_period(period: &Period, since: u64, until: Option<u64>) -> bool {
-    period.until.is_none_or(|end| since <= end.0)
-        && period.since.zip(until).is_none_or(|(start, until)| start.0 <= until)
 }
 
 /// Why a question cannot be answered.

@@ -5,9 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cresset_protocol::ids::{HubId, PolicyDigest};
 use cresset_protocol::log::bundle_signature::Period;
 
-use super::output::{
-    AuditQueryError, QueryTable, Row, into_row_generator, overlaps_period, passes_filter, to_time_cell,
-};
+use super::output::{AuditQueryError, QueryTable, Row, into_row_generator, passes_filter, to_time_cell};
 use crate::formatting::{format_count, sanitise_for_terminal};
 use crate::history::AuditHistory;
 use crate::policy::{BundleInForce, PolicyInForce};
@@ -41,7 +39,7 @@ fn list_policy_periods<'r>(
         let ends = policies.iter().skip(1).map(|next| Some(next.time)).chain([None]);
         all.extend(policies.iter().zip(ends).map(|(policy, until)| HubPolicyPeriod { hub, policy, until }));
     }
-    all.retain(|term| overlaps_period(period, term.policy.time, term.until));
+    all.retain(|term| period.overlaps(term.policy.time, term.until));
     Ok(all)
 }
 

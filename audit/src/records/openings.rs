@@ -55,8 +55,7 @@ impl AbsentOpenings {
 
     /// Records an ERASE of leaf `index`. Ignored if the bundle still contains that leaf's commitment opening.
     pub(super) fn record_erased(&mut self, index: u64) {
-        let run = self.runs.get(self.runs.partition_point(|(_, end)| *end <= index));
-        if run.is_some_and(|(start, _)| *start <= index) {
+        if self.has_any_in(&(index..index.saturating_add(1))) {
             self.erased.insert(index);
         }
     }

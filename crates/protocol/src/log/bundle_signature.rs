@@ -36,6 +36,12 @@ impl Period {
         self.since.is_none_or(|since| since <= time) && self.until.is_none_or(|until| time <= until)
     }
 
+    /// Whether it overlaps an interval that may have no end.
+    pub fn overlaps(&self, since: u64, until: Option<u64>) -> bool {
+        self.until.is_none_or(|end| since <= end.0)
+            && self.since.zip(until).is_none_or(|(start, until)| start.0 <= until)
+    }
+
     /// Returns the range of leaves from the first dated at or after `since` to the last dated at or before `until`. Leaves in
     /// between are included whatever their date, so that a false date cannot hide a leaf.
     pub fn leaves(&self, times: impl IntoIterator<Item = UnixSeconds>) -> Range<u64> {
