@@ -447,10 +447,7 @@ impl ClosedTransfer {
     fn encode_preambles(&self, trees: &BTreeMap<LogId, (&LogState<'_>, TreeSize)>) -> Result<Vec<Vec<u8>>, DraftError> {
         let mut preambles = Vec::with_capacity(self.objects.len());
         for object in &self.objects {
-            let origin = match &object.origin {
-                Some(leaf) => Some(prove_leaf(leaf, trees)?),
-                None => None,
-            };
+            let origin = object.origin.as_ref().map(|leaf| prove_leaf(leaf, trees)).transpose()?;
             preambles.push(codec::encode(&ObjectPreamble { share: object.share.clone(), origin }));
         }
 

@@ -10,7 +10,7 @@ use cresset_protocol::limits::{OBJECT_BYTES_MAX, ROSTER_BYTES_MAX, ROSTER_CHAIN_
 use cresset_protocol::log::leaf::LeafKind;
 use cresset_protocol::membership::chain::RosterAcceptance;
 use cresset_protocol::membership::digest::roster_digest;
-use cresset_protocol::membership::roster::{HubEntry, HubStatus, RosterBody, SignedRoster};
+use cresset_protocol::membership::roster::{HubEntry, RosterBody, SignedRoster};
 use cresset_protocol::membership::snapshot::RosterValidity;
 use cresset_protocol::membership::suspension::SignedSuspension;
 use cresset_protocol::membership::verify::RosterError;
@@ -127,20 +127,25 @@ pub fn verify_plaintext(
     check_sender_and_receiver(sender, &share, receiver, &chain, context.partner)?;
 
     // Detect a rewritten log: compare each checkpoint with the known one, if the file proves a root at that size.
-    let heads = verify_and_advance_heads(context.heads, &proofs, &checkpoints)?;
+    let mut heads = context.heads.clone();
+    for proof in &proofs.logs {
+        let (checkpoint, _) = checkpoints.get(&proof.log)?;
+        heads.verify_and_advance_head(checkpoint, &proof.earlier)?;
+    }
 
     // Read and verify the objects, in the order in which the log records list them.
     let has_expired = roster.validity(context.now) == RosterValidity::Expired;
     let mut withdrawals = manifest.repeated;
     let mut objects = Vec::new();
     for ((audit, tree), record) in manifest.records.into_iter().zip(trees).zip(&proofs.records) {
-        objects.extend(read_objects_and_withdrawals(
-            &mut parts,
-            tree.attach_inclusion_proofs(audit.items),
-            record,
-            &checkpoints,
-            &mut withdrawals,
-        )?);
+        for proven in tree.attach_inclusion_proofs(audit.items) {
+            match &proven.item {
+                TransferItem::Withdrawal(withdrawal) => withdrawals.push(*withdrawal),
+                TransferItem::Object(item) => {
+                    objects.push(read_and_verify_object(&mut parts, item, record, &proven, &checkpoints)?);
+                }
+            }
+        }
     }
 
     // An authentic object may still not be imported, for example if its label is too strict. Flag it without
@@ -165,40 +170,6 @@ pub fn verify_plaintext(
         suspensions: manifest.suspensions.unwrap_or_default(),
         objects,
     })
-}
-
-/// Returns the `known` heads of the partner's logs, advanced to the file's checkpoints.
-fn verify_and_advance_heads(
-    known: &PartnerLogHeads,
-    proofs: &FileProofs,
-    checkpoints: &FileCheckpoints<'_>,
-) -> Result<PartnerLogHeads, FileError> {
-    let mut heads = known.clone();
-    for proof in &proofs.logs {
-        let (checkpoint, _) = checkpoints.get(&proof.log)?;
-        heads.verify_and_advance_head(checkpoint, &proof.earlier)?;
-    }
-    Ok(heads)
-}
-
-/// Reads the objects that one record lists, and adds its withdrawals to `withdrawals`.
-fn read_objects_and_withdrawals(
-    parts: &mut PartReader<impl Read>,
-    items: impl IntoIterator<Item = ProvenItem>,
-    record: &LeafWithProof,
-    checkpoints: &FileCheckpoints<'_>,
-    withdrawals: &mut Vec<Withdrawal>,
-) -> Result<Vec<TransferredObject>, FileError> {
-    let mut objects = Vec::new();
-    for proven in items {
-        match &proven.item {
-            TransferItem::Withdrawal(withdrawal) => withdrawals.push(*withdrawal),
-            TransferItem::Object(item) => {
-                objects.push(read_and_verify_object(parts, item, record, &proven, checkpoints)?)
-            }
-        }
-    }
-    Ok(objects)
 }
 
 fn read_manifest(parts: &mut PartReader<impl Read>, partner: &Partner) -> Result<(Manifest, [u8; 32]), FileError> {
@@ -343,8 +314,7 @@ fn check_sender_and_receiver(
 /// Whether `sender` is a member of the partner consortium and, if `partner` names a sender, is that hub.
 fn is_authorised_sender(sender: &HubEntry, chain: &RosterChain, partner: &Partner) -> bool {
     // A suspended sender passes, because its withdrawals still apply.
-    let is_member = matches!(sender.status, HubStatus::Active | HubStatus::Suspended)
-        && !chain.taken_out_by_twins().contains(&sender.id);
+    let is_member = sender.status.in_standing() && !chain.taken_out_by_twins().contains(&sender.id);
     let is_named = partner.sender.is_none_or(|named| named == sender.id);
     is_member && is_named
 }
