@@ -11,7 +11,8 @@ use cresset_hub::benign::{DeclarationStatus, HubSites};
 use cresset_hub::history::{HistoryProgress, OutgoingHistory};
 use cresset_hub::log::anchoring::AnchoringLevel;
 use cresset_protocol::membership::roster::HubEntry;
-use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, look_up_country_name};
+use cresset_tasks::block_in_place;
+use cresset_ui::text::{capitalise_first_letter, format_count_with_noun, humanise_identifier, look_up_country_name};
 use cresset_ui::{
     CountryShade, EuropeMap, FormFields, Page, PageError, PageResult, Role, StatusTone, Viewer,
     build_download_response, render, render_with_status,
@@ -61,13 +62,12 @@ struct ConsortiumPage {
 async fn show_consortium(State(operations): Operations, viewer: Viewer) -> PageResult {
     // Only operators see the progress of history transfers, whose counts include objects that a viewer may not read.
     let history = if viewer.may_make_changes() {
-        let service = operations.history.clone();
-        viewer.run_blocking_for_page(move || Ok(service.progress()?)).await?
+        block_in_place(|| operations.history.progress())?
     } else {
         HistoryProgress::default()
     };
 
-    let mut members = viewer.run_blocking_for_page(move || Ok(operations.monitor.list_members()?)).await?;
+    let mut members = block_in_place(|| operations.monitor.list_members())?;
     // The worst status is drawn last, so it colours a country that has several hubs. The table lists it first.
     members.sort_by_key(|member| member.verdict);
     let map = draw_status_map(&members);
@@ -112,7 +112,7 @@ impl MemberHubRow {
 
 impl ConsortiumPage {
     fn format_history_state(&self, history: &OutgoingHistory) -> String {
-        capitalise_first_letter(history.state.name().replace('-', " "))
+        humanise_identifier(history.state.name())
     }
 
     fn format_addresses(&self, contact: &ContactEntry) -> String {
@@ -130,7 +130,7 @@ struct HealthPage {
 }
 
 async fn show_health(State(operations): Operations, viewer: Viewer) -> PageResult {
-    let mut checks = viewer.run_blocking_for_page(move || Ok(operations.monitor.run_health_checks()?)).await?;
+    let mut checks = block_in_place(|| operations.monitor.run_health_checks())?;
     checks.sort_by_key(|check| std::cmp::Reverse(check.verdict));
     let verdict = checks.first().map_or(HealthLevel::Ok, |check| check.verdict);
     let count = checks.iter().filter(|check| check.verdict == verdict).count();
@@ -162,7 +162,7 @@ struct ConnectionsPage {
 }
 
 async fn show_connections(State(operations): Operations, viewer: Viewer) -> PageResult {
-    let mut connections = viewer.run_blocking_for_page(move || Ok(operations.monitor.list_connections())).await?;
+    let mut connections = block_in_place(|| operations.monitor.list_connections());
     connections.sort_by_key(|connection| connection.error.is_none());
     let page = viewer.new_page(navigation::CONNECTIONS, "Connections");
     render(&ConnectionsPage { page, connections, shows_backlog: viewer.account.cleared })
@@ -209,7 +209,7 @@ struct SitesPage {
 
 /// Shows the sites that hubs ask others never to block. These declarations are TLP:CLEAR, so every viewer may see them.
 async fn show_sites(State(operations): Operations, viewer: Viewer) -> PageResult {
-    let hubs = viewer.run_blocking_for_page(move || Ok(operations.sites.list(None))).await?;
+    let hubs = block_in_place(|| operations.sites.list(None));
     render(&SitesPage { page: viewer.new_page(navigation::SITES, "Declared sites"), hubs })
 }
 
@@ -241,15 +241,13 @@ async fn show_policy(State(operations): Operations, viewer: Viewer, mut form: Fo
 
     // Both calls block, so they run on another thread. The preview keeps its own result, so that the rules can be
     // shown even if it fails.
-    let read = move || {
-        let policy = operations.policies.load_active_policy()?;
-        Ok((policy, recipient.map_or(Ok(Vec::new()), |domain| operations.policies.preview_releases(&domain))))
-    };
-    let (mut policy, previews) = viewer.run_blocking_for_page(read).await?;
+    let mut policy = block_in_place(|| operations.policies.load_active_policy())?;
 
     // National rules come first, because this hub's staff wrote them.
     policy.rules.sort_by_cached_key(|rule| (std::cmp::Reverse(rule.layer), rule.clause.is_none(), rule.clause.clone()));
 
+    let previews =
+        recipient.map_or(Ok(Vec::new()), |domain| block_in_place(|| operations.policies.preview_releases(&domain)));
     let previews = match previews {
         Ok(previews) => previews,
         // The page already shows the policy error that caused this failure.
@@ -294,21 +292,16 @@ struct AccessPage {
 /// `before` the page, and `leaf` an entry to look up.
 async fn show_log(State(operations): Operations, viewer: Viewer, mut form: FormFields) -> PageResult {
     let origin = form.optional_text("origin");
-    let index_or_hash = form.optional_text("leaf");
+    let origin = origin.as_deref();
     let before = form.text("before").parse().ok();
 
     // The store blocks, so read everything in one call on another thread.
-    let reading = viewer.run_blocking_for_page(move || {
-        let (logs, origin) = (&operations.logs, origin.as_deref());
-        let confirmation = logs.load_confirmation_status(origin)?.explain_status();
-        let search_result = index_or_hash.map(|sought| logs.find_leaf(origin, &sought));
-        Ok((logs.list_leaves(origin, before, LEAVES)?, confirmation, search_result))
-    });
-    let ((log, leaves), confirmation, search_result) = reading.await?;
+    let confirmation = block_in_place(|| operations.logs.load_confirmation_status(origin))?.explain_status();
+    let (log, leaves) = block_in_place(|| operations.logs.list_leaves(origin, before, LEAVES))?;
 
     // A failed search becomes a field error, so that the log is still shown.
     let mut found = None;
-    match search_result {
+    match form.optional_text("leaf").map(|sought| block_in_place(|| operations.logs.find_leaf(origin, &sought))) {
         Some(Ok(None)) => form.add_error("leaf", "This log has no such leaf."),
         Some(Ok(leaf)) => found = leaf,
         Some(Err(error)) => form.add_service_error("leaf", error)?,
@@ -343,13 +336,9 @@ fn list_log_options(hubs: &[HubEntry]) -> Vec<(String, String)> {
     options
 }
 
-async fn download_proof(State(operations): Operations, viewer: Viewer, query: FormFields) -> PageResult {
+async fn download_proof(State(operations): Operations, _: Viewer, query: FormFields) -> PageResult {
     let index: u64 = query.text("leaf").parse().map_err(|_| PageError::bad_request("Invalid leaf index."))?;
-    let proof = viewer
-        .run_blocking_for_page(move || {
-            Ok(operations.logs.prove_inclusion(query.optional_text("origin").as_deref(), index)?)
-        })
-        .await?;
+    let proof = block_in_place(|| operations.logs.prove_inclusion(query.optional_text("origin").as_deref(), index))?;
     Ok(build_download_response(&format!("leaf-{index}.tlog-proof"), "text/plain; charset=utf-8", proof))
 }
 
@@ -359,8 +348,7 @@ async fn show_access_log(State(operations): Operations, viewer: Viewer, query: F
         return Err(PageError::forbidden("The access log is for auditors."));
     }
     let before = query.text("before").parse().ok();
-    let (entries, older) =
-        viewer.run_blocking_for_page(move || Ok(operations.logs.list_accesses(before, ACCESSES)?)).await?;
+    let (entries, older) = block_in_place(|| operations.logs.list_accesses(before, ACCESSES))?;
     render(&AccessPage { page: viewer.new_page(navigation::LOG, "Access log"), entries, older })
 }
 

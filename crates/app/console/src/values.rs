@@ -168,7 +168,7 @@ async fn report_sightings(viewer: &Viewer, selection: &Selection, path: &str) ->
         }
     }
 
-    let new = store_console_sightings(viewer, sighted.iter().flatten().copied().collect()).await?;
+    let new = store_console_sightings(viewer, sighted.iter().flatten().copied().collect())?;
     let stored = sighted.iter().filter(|targets| targets.iter().any(|target| new.contains(target))).count();
     viewer.redirect_with_notice(path, &describe_sightings(stored, sighted.len() - stored, &skipped))
 }
@@ -229,7 +229,7 @@ async fn open_prefilled_form(viewer: &Viewer, selection: &Selection, fields: &Fo
 
     lines.extend(copied.iter().map(|(value, _)| (*value).clone()));
     form.set_value("text", lines.join("\n"));
-    viewer.save_draft(&mut form).await?;
+    viewer.save_draft(&mut form)?;
 
     let address = format!("{path}?draft={}", form.text("draft"));
     let has_amber_pap = fields.has("action", "event") && markings().any(|marking| marking.pap == Pap::Amber);

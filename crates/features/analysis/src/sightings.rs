@@ -6,6 +6,7 @@ use cresset_gateway::GatewayContext;
 use cresset_hub::access::Reader;
 use cresset_interop::sightings::{Sighting, SightingKind};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
+use cresset_tasks::block_in_place;
 use cresset_ui::{PageError, Viewer};
 use serde::{Deserialize, Serialize};
 
@@ -61,16 +62,14 @@ pub(crate) fn report_sightings(
 }
 
 /// Stores a sighting on each object and attribute, and returns those on which the viewer had not just reported one.
-pub async fn store_console_sightings(
+pub fn store_console_sightings(
     viewer: &Viewer,
     targets: Vec<(ObjectUuid, ObjectUuid)>,
 ) -> Result<HashSet<(ObjectUuid, ObjectUuid)>, PageError> {
-    let context = viewer.context().clone();
-    let principal = viewer.account.principal();
+    let context = viewer.context();
     let sightings = build_sightings(targets, context.hub.now(), "console");
 
-    let store = move || Ok(context.sightings.store_unless_repeated(&principal, sightings)?);
-    let stored = viewer.run_blocking_for_page(store).await?;
+    let stored = block_in_place(|| context.sightings.store_unless_repeated(&viewer.account.principal(), sightings))?;
     Ok(stored.iter().map(|reported| (reported.sighting.event, reported.sighting.attribute)).collect())
 }
 

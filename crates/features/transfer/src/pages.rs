@@ -25,7 +25,7 @@ pub(crate) fn routes(service: Arc<TransferService>) -> Router {
 }
 
 async fn render_transfers_page(State(service): State<Arc<TransferService>>, viewer: Viewer) -> PageResult {
-    let transfers = viewer.run_blocking_for_page(move || Ok(service.collect_status())).await?;
+    let transfers = cresset_tasks::block_in_place(|| service.collect_status());
     render(&TransfersPage { page: viewer.new_page(TRANSFERS, "Transfers"), transfers })
 }
 

@@ -16,6 +16,7 @@ use cresset_hub::error::ServiceError;
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
+use cresset_tasks::block_in_place;
 use cresset_ui::text::{format_rfc3339, humanise_sector_name};
 use cresset_ui::{Form, FormFields, Notice, Page, PageError, PageResult, Viewer, render, render_with_status};
 
@@ -76,7 +77,7 @@ pub(super) async fn handle_account_action(
 
     form.refuse_if_stale(&build_stored_form(&target), list_fields_of_action(&action));
     if form.is_valid()
-        && let Some(changed) = apply_account_action(&viewer, &target, &action, &mut form).await?
+        && let Some(changed) = apply_account_action(&viewer, &target, &action, &mut form)?
         && changed.key.is_some()
     {
         return render_new_api_key(&viewer, changed, false);
@@ -92,7 +93,7 @@ pub(super) async fn handle_account_action(
 }
 
 /// Applies an authorised action. Returns the response of the account service, for actions that have one.
-async fn apply_account_action(
+fn apply_account_action(
     viewer: &Viewer,
     target: &Account,
     action: &str,
@@ -106,17 +107,14 @@ async fn apply_account_action(
             let assets = forms::parse_assets(form);
             let order = if assets == AssetLists::default() { AssetChange::Clear } else { AssetChange::Replace };
             let request = AssetRequest { order, account: target.id.to_string(), assets };
-            apply_change_collecting_form_errors(viewer, form, move |admin| admin.change_assets(user, &request)).await?;
+            apply_change_collecting_form_errors(viewer, form, |admin| admin.change_assets(user, &request))?;
             Ok(None)
         }
-        "rights" => update_rights_and_groups(viewer, target, form).await.map(|()| None),
-        "sector" => update_sector(viewer, target, form).await.map(|()| None),
+        "rights" => update_rights_and_groups(viewer, target, form).map(|()| None),
+        "sector" => update_sector(viewer, target, form).map(|()| None),
         _ => {
             let request = parse_account_request(target, action, form)?;
-            apply_change_collecting_form_errors(viewer, form, move |admin| {
-                admin.apply_and_log_account_change(user, request)
-            })
-            .await
+            apply_change_collecting_form_errors(viewer, form, |admin| admin.apply_and_log_account_change(user, request))
         }
     }
 }
@@ -169,7 +167,7 @@ fn authorise_action(operator: &Account, account: &Account, action: &str) -> Resu
 }
 
 /// Updates the permissions and groups that the form offered, and leaves the others unchanged.
-async fn update_rights_and_groups(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
+fn update_rights_and_groups(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
     let offered = forms::list_grantable_rights(&viewer.account, account.kind);
     let chosen = forms::parse_chosen_rights(&viewer.account, account.kind, form)?;
 
@@ -188,11 +186,11 @@ async fn update_rights_and_groups(viewer: &Viewer, account: &Account, form: &For
         account.groups.retain(|id| !offered_groups.contains(id));
         account.groups.extend(chosen_groups.iter().copied());
     };
-    update_and_record_account(viewer, account, "rights", change).await
+    update_and_record_account(viewer, account, "rights", change)
 }
 
 /// Sets the sector, by which warnings and policies select a constituent, for all accounts of its organisation.
-async fn update_sector(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
+fn update_sector(viewer: &Viewer, account: &Account, form: &FormFields) -> Result<(), PageError> {
     if !account.is_constituent() {
         return Err(PageError::bad_request("Only a constituent has a sector."));
     }
@@ -202,30 +200,26 @@ async fn update_sector(viewer: &Viewer, account: &Account, form: &FormFields) ->
 
     let accounts = viewer.context().accounts.snapshot();
     let colleagues = accounts.organisation_accounts(account.organisation.uuid).filter(|one| one.is_constituent());
-    for one in Vec::from_iter(colleagues.cloned()) {
-        update_and_record_account(viewer, &one, "sector", move |account| account.organisation.sector = sector).await?;
+    for one in colleagues {
+        update_and_record_account(viewer, one, "sector", |account| account.organisation.sector = sector)?;
     }
     Ok(())
 }
 
 /// Stores a change, and writes it to the activity record under the name of its `action`.
-async fn update_and_record_account(
+fn update_and_record_account(
     viewer: &Viewer,
     account: &Account,
     action: &'static str,
-    change: impl Fn(&mut Account) + Send + 'static,
+    change: impl Fn(&mut Account),
 ) -> Result<(), PageError> {
-    let accounts = viewer.context().accounts.clone();
-    let id = account.id;
-    let hub = viewer.context().hub.clone();
+    let context = viewer.context();
     let uid = derive_user_number(&viewer.account.id);
-    let update = move || -> Result<(), PageError> {
-        let changed = accounts.update_account(&id, change).map_err(ServiceError::from)?;
-        record_account_change(&hub, uid, action, &changed);
-        Ok(())
-    };
-    viewer.run_blocking_for_page(update).await?;
-    tracing::info!(account = %id, uid, action, "an account was changed");
+    let changed =
+        block_in_place(|| context.accounts.update_account(&account.id, change)).map_err(ServiceError::from)?;
+
+    block_in_place(|| record_account_change(&context.hub, uid, action, &changed));
+    tracing::info!(account = %account.id, uid, action, "an account was changed");
     Ok(())
 }
 
@@ -287,14 +281,13 @@ fn render_account(
 ) -> PageResult {
     let page = viewer.new_page(navigation::ACCOUNTS, &account.name);
     let operator = &viewer.account;
-    let is_person = account.kind == ClientKind::Person;
 
     let template = DetailPage {
         row: AccountRow::new(&account, page.now),
         sector: account.organisation.sector.map(|sector| humanise_sector_name(sector.name())),
 
         // A person's actions are recorded under this number.
-        user: if is_person { Some(derive_user_number(&account.id)) } else { None },
+        user: (account.kind == ClientKind::Person).then(|| derive_user_number(&account.id)),
         form: merge_with_stored_form(submitted, &account),
 
         // Why this operator may not edit the account, if so, and what they may do with it.

@@ -16,6 +16,7 @@ use cresset_interop::observable::Mailbox;
 use cresset_policy::ClientKind;
 use cresset_policy::input::Sector;
 use cresset_protocol::ids::UnixSeconds;
+use cresset_tasks::block_in_place;
 use cresset_ui::{FormFields, Page, PageError, PageResult, StatusTone, Viewer, keep_for_repeats, render, text};
 
 use crate::navigation;
@@ -99,8 +100,7 @@ fn format_rights(account: &Account) -> String {
         (account.need_to_know, "need to know"),
         (account.cleared, "TLP:RED"),
     ];
-    let held: Vec<&str> = rights.into_iter().filter(|(is_held, _)| *is_held).map(|(_, right)| right).collect();
-    held.join(", ")
+    Vec::from_iter(rights.into_iter().filter_map(|(is_held, right)| is_held.then_some(right))).join(", ")
 }
 
 pub(super) fn new_account_admin(viewer: &Viewer) -> AccountAdmin {
@@ -108,17 +108,16 @@ pub(super) fn new_account_admin(viewer: &Viewer) -> AccountAdmin {
 }
 
 /// Runs a change on a blocking thread. On invalid input, adds the error to the form and returns `None`.
-pub(super) async fn apply_change_collecting_form_errors<T: Send + 'static>(
+pub(super) fn apply_change_collecting_form_errors<T>(
     viewer: &Viewer,
     form: &mut FormFields,
-    change: impl FnOnce(&AccountAdmin) -> Result<T, AccountError> + Send + 'static,
+    change: impl FnOnce(&AccountAdmin) -> Result<T, AccountError>,
 ) -> Result<Option<T>, PageError> {
     if !form.is_valid() {
         return Ok(None);
     }
 
-    let admin = new_account_admin(viewer);
-    match viewer.run_blocking_for_page(move || Ok(change(&admin))).await? {
+    match block_in_place(|| change(&new_account_admin(viewer))) {
         Ok(outcome) => Ok(Some(outcome)),
         Err(error @ (AccountError::Invalid(_) | AccountError::UnknownGroup(_))) => {
             error.to_string().lines().for_each(|line| form.add_error("", text::capitalise_first_letter(line.trim())));

@@ -21,11 +21,12 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use cresset_constituents::ProductPreview;
 use cresset_gateway::accounts::{
-    Account, AccountAdmin, AccountError, AccountKind, AccountList, AccountOrganisation, AccountQuery, AccountRequest,
-    Accounts, AssetChange, AssetLists, AssetRequest, ImportOptions, ImportReport, StixVersion,
+    AccountAdmin, AccountError, AccountKind, AccountList, AccountOrganisation, AccountQuery, AccountRequest,
+    AssetChange, AssetLists, AssetRequest, ImportOptions, ImportReport, StixVersion,
 };
 use cresset_hub::access::AccountId;
 use cresset_policy::ClientKind;
+use cresset_tasks::block_in_place;
 use cresset_ui::text::format_number;
 use cresset_ui::{
     CSV, ExpiringValues, Form, FormFields, Notice, Page, PageError, PageResult, Upload, Viewer,
@@ -87,33 +88,30 @@ impl ListPage {
 }
 
 async fn show_accounts(viewer: Viewer) -> PageResult {
-    render_list(viewer, FormFields::default()).await
+    render_list(&viewer, FormFields::default())
 }
 
 async fn search_accounts(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
-    render_list(viewer, fields).await
+    render_list(&viewer, fields)
 }
 
 async fn export_constituents(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
     viewer.require_operator()?;
-    let admin = new_account_admin(&viewer);
-    let table =
-        viewer.run_blocking_for_page(move || Ok(admin.export_constituents_csv(fields.optional_text("search")))).await?;
+    let table = block_in_place(|| new_account_admin(&viewer).export_constituents_csv(fields.optional_text("search")));
     Ok(build_download_response("constituents.csv", CSV, table))
 }
 
 /// Renders one page of the accounts that match the form. Only operators see any accounts.
-async fn render_list(viewer: Viewer, form: FormFields) -> PageResult {
+fn render_list(viewer: &Viewer, form: FormFields) -> PageResult {
     let page = viewer.new_page(navigation::ACCOUNTS, "Accounts");
     let mut template = ListPage { page, form, filters: FILTERS, accounts: Vec::new(), offset: 0, total: 0 };
     if !viewer.may_make_changes() {
         return render(&template);
     }
 
-    let admin = new_account_admin(&viewer);
     let query = parse_query(&template.form);
     template.offset = query.offset;
-    let matches = viewer.run_blocking_for_page(move || Ok(admin.list_matching_accounts(&query))).await?;
+    let matches = block_in_place(|| new_account_admin(viewer).list_matching_accounts(&query));
 
     let index = viewer.context().accounts.snapshot();
     let now = template.page.now;
@@ -169,11 +167,8 @@ async fn handle_add_account(viewer: Viewer, Form { fields: mut form, .. }: Form)
     let assets = forms::parse_assets(&mut form);
 
     let user = derive_user_number(&viewer.account.id);
-    match apply_change_collecting_form_errors(&viewer, &mut form, move |admin| {
-        add_account_with_assets(admin, user, request, email, assets)
-    })
-    .await?
-    {
+    let add = |admin: &AccountAdmin| add_account_with_assets(admin, user, request, email, assets);
+    match apply_change_collecting_form_errors(&viewer, &mut form, add)? {
         Some(added) => render_new_api_key(&viewer, added, client_kind == ClientKind::Person),
         None => render_form(&viewer, form),
     }
@@ -327,7 +322,7 @@ async fn handle_import_form(State(pending): State<Arc<PendingImports>>, viewer: 
     let Form { fields, files } = form;
     viewer.require_operator()?;
     match fields.text("action") {
-        "import" => run_confirmed_import(&pending, &viewer, fields).await,
+        "import" => run_confirmed_import(&pending, &viewer, fields),
         "keys" => {
             let keys = pending.keys.take(&viewer.account.id.to_string()).ok_or_else(|| {
                 PageError::bad_request("The keys were already downloaded, or the download expired after an hour.")
@@ -361,13 +356,8 @@ async fn stage_and_preview_import(
     }
 
     // Check the file without changing any account. If it is refused, the form shows why.
-    let operator = viewer.account.clone();
-    let accounts = viewer.context().accounts.clone();
-    let check = move |admin: &AccountAdmin| -> Result<_, AccountError> {
-        let report = dry_run_and_authorise_import(admin, &accounts, &operator, &file, &options)?;
-        Ok((report, file, options))
-    };
-    let Some((mut report, file, options)) = apply_change_collecting_form_errors(viewer, &mut form, check).await? else {
+    let check = |admin: &AccountAdmin| dry_run_and_authorise_import(admin, viewer, &file, &options);
+    let Some(mut report) = apply_change_collecting_form_errors(viewer, &mut form, check)? else {
         return render_import_form(pending, viewer, form);
     };
 
@@ -389,9 +379,8 @@ async fn stage_and_preview_import(
 
 /// Creates and updates the accounts in a CSV file, once the operator has confirmed its dry run. The new API keys
 /// are kept in memory for one download. If the import is refused, the form shows why.
-async fn run_confirmed_import(pending: &Arc<PendingImports>, viewer: &Viewer, mut form: FormFields) -> PageResult {
-    let operator = viewer.account.clone();
-    let accounts = viewer.context().accounts.clone();
+fn run_confirmed_import(pending: &PendingImports, viewer: &Viewer, mut form: FormFields) -> PageResult {
+    let operator = &viewer.account;
 
     // An operator has one slot for keys, so a second import would overwrite keys that cannot be shown again.
     if pending.keys.get(&operator.id.to_string()).is_some() {
@@ -404,19 +393,18 @@ async fn run_confirmed_import(pending: &Arc<PendingImports>, viewer: &Viewer, mu
         PageError::bad_request("This dry run was already confirmed, or has expired.").with_hint("Check the file again.")
     })?;
 
-    let shared = pending.clone();
     // Store the keys from the blocking thread, which keeps running if the browser disconnects.
-    let apply = move |admin: &AccountAdmin| -> Result<_, AccountError> {
+    let apply = |admin: &AccountAdmin| {
         // Check again, because accounts may have changed since the dry run.
-        dry_run_and_authorise_import(admin, &accounts, &operator, &file, &options)?;
+        dry_run_and_authorise_import(admin, viewer, &file, &options)?;
         let mut report = admin.import_accounts_file(derive_user_number(&operator.id), file, &options)?;
         if report.keys > 0 {
-            shared.keys.insert(operator.id.to_string(), Zeroizing::new(report.take_new_keys_as_csv()));
+            pending.keys.insert(operator.id.to_string(), Zeroizing::new(report.take_new_keys_as_csv()));
         }
         Ok(format!("Imported: {} new, {} updated", format_number(report.created), format_number(report.updated)))
     };
 
-    match apply_change_collecting_form_errors(viewer, &mut form, apply).await? {
+    match apply_change_collecting_form_errors(viewer, &mut form, apply)? {
         Some(outcome) => viewer.redirect_with_notice("/accounts/import", &Notice::done(outcome)),
         None => render_import_form(pending, viewer, form),
     }
@@ -425,19 +413,18 @@ async fn run_confirmed_import(pending: &Arc<PendingImports>, viewer: &Viewer, mu
 /// Does a dry run, and fails if the import would change an account that the operator may not manage.
 fn dry_run_and_authorise_import(
     admin: &AccountAdmin,
-    accounts: &Accounts,
-    operator: &Account,
+    viewer: &Viewer,
     file: &[u8],
     options: &ImportOptions,
 ) -> Result<ImportReport, AccountError> {
     let options = ImportOptions { dry_run: true, ..options.clone() };
-    let report = admin.import_accounts_file(derive_user_number(&operator.id), file.to_vec(), &options)?;
+    let report = admin.import_accounts_file(derive_user_number(&viewer.account.id), file.to_vec(), &options)?;
 
-    let index = accounts.snapshot();
+    let index = viewer.context().accounts.snapshot();
     for row in &report.accounts {
         if let Some(id) = row.id.as_deref().and_then(AccountId::parse)
             && let Some(account) = index.get(&id)
-            && let Some(reason) = explain_why_account_is_unmanageable(operator, account)
+            && let Some(reason) = explain_why_account_is_unmanageable(&viewer.account, account)
         {
             return Err(AccountError::Invalid(format!("line {}: {reason}", row.line)));
         }

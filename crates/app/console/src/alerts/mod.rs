@@ -20,6 +20,7 @@ use cresset_hub::log::two_person::derive_user_number;
 use cresset_notify::{Notifier, ReachStatus};
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
+use cresset_tasks::block_in_place;
 use cresset_ui::{
     EuropeMap, Form, FormFields, Notice, Page, PageError, PageResult, ViewRequest, Viewer, parse_object_id, render,
     text,
@@ -138,25 +139,24 @@ async fn acknowledge_alert(
     Form { fields, .. }: Form,
 ) -> PageResult {
     viewer.require_operator()?;
-    let item = alert_work_id(&parse_object_id(&id)?.hyphenated());
+    let id = parse_object_id(&id)?;
+    let item = alert_work_id(&id.hyphenated());
     leave_typed_note(&queue, &viewer, &item, &fields).await??;
 
-    let entry = alerts
-        .acknowledge(&AlertAuthor::from_console_account(&viewer.account), parse_object_id(&id)?)
-        .await
-        .map_err(to_page_error)?;
+    let entry =
+        alerts.acknowledge(&AlertAuthor::from_console_account(&viewer.account), id).await.map_err(to_page_error)?;
 
-    let account = viewer.account.clone();
-    let taking = viewer.run_blocking_for_page(move || {
-        Ok(queue.read_as(account.principal(), |reader| match queue.find(reader, &item)? {
+    let account = &viewer.account;
+    let taken = block_in_place(|| {
+        queue.read_as(account.principal(), |reader| match queue.find(reader, &item)? {
             Some(found) if found.owner.is_none() => {
                 queue.change(reader, derive_user_number(&account.id), &item, InboxChange::Take).map(drop)
             }
             _ => Ok(()),
-        })?)
+        })
     });
+
     // The acknowledgement has been sent, so this is no reason for an error page.
-    let taken = taking.await;
     if let Err(error) = &taken {
         tracing::warn!(error = error.message, "cannot store the owner of an acknowledged alert");
     }

@@ -21,6 +21,7 @@ use cresset_analysis::pages::SavedSearchCards;
 use cresset_control::inbox::types::{InboxEntry, InboxGroup, Selection, WorkCount};
 use cresset_control::inbox::{WaitingRoom, WorkQueue};
 use cresset_gateway::work::{WorkItem, WorkKind, WorkState};
+use cresset_tasks::block_in_place;
 use cresset_ui::text::{format_count_with_noun, humanise_identifier};
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, render_with_status};
 use serde::Serialize;
@@ -228,21 +229,20 @@ pub(crate) async fn mark_shown_news_as_read(
     next: Next,
 ) -> Response {
     // Looked up first, so that whatever arrives while the page is drawn stays unread.
-    let path = request.uri().path().to_owned();
+    let path = request.uri().path();
     let opens_red = request.method() == Method::POST;
-    let (finder, principal) = (queue.clone(), viewer.account.principal());
-    let finding = viewer.run_blocking_for_page(move || {
-        Ok(finder.read_as(principal, |reader| finder.find_unread_on_page(reader, &path, opens_red))?)
-    });
-    let unread = finding.await.unwrap_or_default();
+    let unread = block_in_place(|| {
+        queue.read_as(viewer.account.principal(), |reader| queue.find_unread_on_page(reader, path, opens_red))
+    })
+    .unwrap_or_default();
 
     let response = next.run(request).await;
     let is_shown = response.status().is_success() || response.status().is_redirection();
-    if is_shown && !unread.is_empty() {
-        let principal = viewer.account.principal();
-        if let Err(error) = viewer.run_blocking_for_page(move || Ok(queue.mark_read(&principal, &unread)?)).await {
-            tracing::warn!(error = error.message, "cannot mark an item of the inbox as read");
-        }
+    if is_shown
+        && !unread.is_empty()
+        && let Err(error) = block_in_place(|| queue.mark_read(&viewer.account.principal(), &unread))
+    {
+        tracing::warn!(error = error.message, "cannot mark an item of the inbox as read");
     }
     response
 }
@@ -291,18 +291,15 @@ impl CountWatcher {
 
             // The stream ends with the session.
             self.viewer = self.viewer.reload().await.ok()??;
-            let count = self.count().await.ok()?;
+            let count = block_in_place(|| {
+                self.queue.read_as(self.viewer.account.principal(), |reader| self.queue.count(reader))
+            })
+            .ok()?;
             if self.last_sent.replace(count) != Some(count) {
                 return Some(count);
             }
             tokio::time::sleep(GATHER_PAUSE).await;
         }
-    }
-
-    async fn count(&self) -> Result<WorkCount, PageError> {
-        let queue = self.queue.clone();
-        let principal = self.viewer.account.principal();
-        self.viewer.run_blocking_for_page(move || Ok(queue.read_as(principal, |reader| queue.count(reader))?)).await
     }
 }
 

@@ -24,6 +24,7 @@ use cresset_gateway::config::OidcConfig;
 use cresset_gateway::oidc::TokenVerifier;
 use cresset_gateway::outbound::{AllowList, EgressSettings, OutboundClient, read_secret};
 use cresset_hub::error::ServiceError;
+use cresset_tasks::block_in_place;
 use cresset_ui::{
     ConsoleSite, FormFields, PageError, PageResult, Role, SecretPurpose, SessionSecret, SignIn, render,
     render_with_status,
@@ -88,10 +89,7 @@ async fn show_sign_in_methods(
 /// Asks for confirmation without redeeming the link, because chat clients and mail filters prefetch links.
 async fn show_link_confirmation(State(state): State<Arc<SignInState>>, query: FormFields) -> PageResult {
     let Some(link) = SessionSecret::parse(query.text("code")) else { return state.render_refusal(USED_LINK) };
-    let site = state.site.clone();
-    match cresset_tasks::spawn_blocking(move || site.sessions.resolve_or_expire_secret(SecretPurpose::Link, &link))
-        .await??
-    {
+    match block_in_place(|| state.site.sessions.resolve_or_expire_secret(SecretPurpose::Link, &link))? {
         Some((account, _)) => {
             render(&SignInPage { link: Some((query.text("code"), account.name.clone())), ..state.build_sign_in_page() })
         }
@@ -103,9 +101,8 @@ async fn show_link_confirmation(State(state): State<Arc<SignInState>>, query: Fo
 async fn sign_in_by_link(State(state): State<Arc<SignInState>>, headers: HeaderMap, body: Bytes) -> PageResult {
     let form = state.parse_same_origin_form(&headers, &body)?;
     let Some(link) = SessionSecret::parse(form.text("code")) else { return state.render_refusal(USED_LINK) };
-    let site = state.site.clone();
-    match cresset_tasks::spawn_blocking(move || site.sessions.redeem_link(&link)).await?? {
-        Some((account, sign_in)) => state.start_session(account, sign_in, "/").await,
+    match block_in_place(|| state.site.sessions.redeem_link(&link))? {
+        Some((account, sign_in)) => state.start_session(&account, sign_in, "/"),
         None => state.render_refusal(USED_LINK),
     }
 }
@@ -118,7 +115,7 @@ async fn sign_in_by_certificate(
 ) -> PageResult {
     let form = state.parse_same_origin_form(&headers, &body)?;
     match state.find_certificate_holder(&extensions) {
-        Some(account) => state.start_session(account, SignIn::CERTIFICATE, form.text("next")).await,
+        Some(account) => state.start_session(&account, SignIn::CERTIFICATE, form.text("next")),
         None => state.render_refusal("Your browser did not present a certificate that belongs to an account here."),
     }
 }
@@ -171,7 +168,7 @@ async fn handle_provider_callback(
 
     // Send the user on to the page that they first asked for.
     let next = BASE64URL_NOPAD.decode(next.as_bytes()).unwrap_or_default();
-    state.start_session(account, SignIn::OIDC, str::from_utf8(&next).unwrap_or_default()).await
+    state.start_session(&account, SignIn::OIDC, str::from_utf8(&next).unwrap_or_default())
 }
 
 impl SignInState {
@@ -200,20 +197,16 @@ impl SignInState {
         self.site.context.accounts.snapshot().find_by_client_certificate(certificate).cloned()
     }
 
-    async fn start_session(&self, account: Arc<Account>, sign_in: SignIn, next: &str) -> PageResult {
+    fn start_session(&self, account: &Account, sign_in: SignIn, next: &str) -> PageResult {
         if self.site.context.hub.is_restore_unconfirmed() {
             return self.render_refusal(ACCOUNTS_WAIT);
         }
-        if Role::from_account(&account).is_none() {
+        if Role::from_account(account).is_none() {
             return self.render_refusal("The console is for people of the hub's own organisation and for auditors.");
         }
 
-        let site = self.site.clone();
-        let id = account.id;
-        let session =
-            cresset_tasks::spawn_blocking(move || site.sessions.issue_secret(SecretPurpose::Session, &id, sign_in))
-                .await??;
-        tracing::info!(target: "cresset::access", account = %id, method = sign_in.method.name(), "signed in to the console");
+        let session = block_in_place(|| self.site.sessions.issue_secret(SecretPurpose::Session, &account.id, sign_in))?;
+        tracing::info!(target: "cresset::access", account = %account.id, method = sign_in.method.name(), "signed in to the console");
         let cookies = [
             self.site.build_set_cookie_header("session", &session.reveal()),
             self.site.build_set_cookie_header("signin", ""),

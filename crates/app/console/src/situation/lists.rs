@@ -5,14 +5,13 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{RawQuery, State};
 use cresset_alerts::{AlertEntry, AlertFilter, AlertService, LIMIT_MAX};
-use cresset_gateway::GatewayContext;
-use cresset_hub::access::AccountId;
 use cresset_hub::tables::Table;
 use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_report::activity::{ActivityTracker, HISTORY_DAYS};
 use cresset_report::{ActivitySelection, ListedObject, OBJECTS_PATH, PAGE_SIZE, ReportObjectPage, list_open_warnings};
+use cresset_tasks::block_in_place;
 use cresset_ui::text::{self, format_source_country, humanise_format_name};
 use cresset_ui::{FormFields, Page, PageError, PageResult, Viewer, render};
 use serde::{Deserialize, Serialize};
@@ -139,7 +138,7 @@ pub(super) async fn show_recent_changes(
     query: FormFields,
 ) -> PageResult {
     let is_day = query.has("hours", 24);
-    let last_visit = record_visit_and_get_previous(&viewer).await?;
+    let last_visit = block_in_place(|| replace_last_visit(&viewer))?;
     let page =
         viewer.new_page(navigation::SITUATION, if is_day { "The last 24 hours" } else { "Since your last visit" });
 
@@ -173,13 +172,6 @@ pub(super) async fn show_recent_changes(
     let is_first_visit = last_visit.is_none();
     let is_cut = since > requested_start;
     render(&RecentChangesPage { page, since, is_day, is_first_visit, is_cut, warnings, objects })
-}
-
-/// Records this visit, and returns when the viewer's previous visit ended.
-pub(super) async fn record_visit_and_get_previous(viewer: &Viewer) -> Result<Option<u64>, PageError> {
-    let context = viewer.context().clone();
-    let account = viewer.account.id;
-    viewer.run_blocking_for_page(move || Ok(replace_last_visit(&context, &account)?)).await
 }
 
 /// Returns one page per selection, or nothing while the statistics are first being computed.
@@ -270,7 +262,9 @@ struct VisitTimes {
 }
 
 /// Records a request, and returns when the previous visit ended. This call blocks.
-fn replace_last_visit(context: &GatewayContext, account: &AccountId) -> Result<Option<u64>, StoreError> {
+pub(super) fn replace_last_visit(viewer: &Viewer) -> Result<Option<u64>, StoreError> {
+    let context = viewer.context();
+    let account = &viewer.account.id;
     let rows = context.storage.open(Table::ConsoleVisits);
     let now = context.hub.now().0;
     let known: VisitTimes = rows.get_json(account)?.unwrap_or_default();

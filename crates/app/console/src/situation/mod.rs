@@ -19,6 +19,7 @@ use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_protocol::object::marking::Tlp;
 use cresset_report::activity::{ActivityTracker, DailyCount, HubCountries};
 use cresset_report::{ActivitySelection, Burst, Bursts, LinkedCount, OBJECTS_PATH, list_open_warnings};
+use cresset_tasks::block_in_place;
 use cresset_ui::text::{self, format_source_country, humanise_format_name, humanise_sector_name};
 use cresset_ui::{
     BarChartTable, ColumnChart, CountryShade, EuropeMap, FormFields, Page, PageError, PageResult, Sparkline,
@@ -27,7 +28,7 @@ use cresset_ui::{
 
 use self::lists::{
     NEW_PATH, SituationState, WARNINGS_PATH, affected_countries_or_sender_country, build_selection_url,
-    record_visit_and_get_previous,
+    replace_last_visit,
 };
 use crate::alerts::forms;
 use crate::navigation;
@@ -76,13 +77,9 @@ async fn show_situation(
     let days = PERIODS.into_iter().find(|days| query.has("days", days)).unwrap_or(DEFAULT_PERIOD);
 
     let reading = viewer.read(move |reader| OpenAlerts::load(&alerts, &files, reader));
-    let (open, counts, visit) = tokio::join!(
-        reading,
-        activity.refresh_daily_snapshot(viewer.account.principal()),
-        record_visit_and_get_previous(&viewer)
-    );
+    let (open, counts) = tokio::join!(reading, activity.refresh_daily_snapshot(viewer.account.principal()));
     let OpenAlerts { warnings, attached, red_count } = open?;
-    visit?;
+    block_in_place(|| replace_last_visit(&viewer))?;
     let trends = counts?.map(|counts| Trends::compute(&counts.days, hub, page.now, days));
 
     // The page can be printed, so it bears the strictest TLP of anything on it.

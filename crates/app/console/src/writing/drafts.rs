@@ -29,7 +29,7 @@ pub(super) async fn open_form(
 ) -> Result<ControlFlow<Response, FormFields>, PageError> {
     viewer.require_operator()?;
     let id = query.text("draft");
-    if let Some(form) = viewer.load_draft(id).await? {
+    if let Some(form) = viewer.load_draft(id)? {
         if shows_stored_red(viewer, &form).await? {
             return render_tlp_red_prompt(viewer, "Opens on request", FormFields::default()).map(ControlFlow::Break);
         }
@@ -53,7 +53,7 @@ pub(super) async fn open_form(
 
 /// Loads the form at an address, after the person has asked to open its TLP:RED.
 pub(super) async fn reopen_form(viewer: &Viewer, query: &FormFields) -> Result<FormFields, PageError> {
-    let form = viewer.load_draft(query.text("draft")).await?.ok_or_else(PageError::not_found)?;
+    let form = viewer.load_draft(query.text("draft"))?.ok_or_else(PageError::not_found)?;
 
     // The form may repeat a TLP:RED note, so opening that checks the clearance and logs the read.
     if let Some(note) = form.optional_text("replaces") {
@@ -70,7 +70,7 @@ pub(super) async fn return_to_form(
     form: &mut FormFields,
 ) -> Result<Option<Response>, PageError> {
     let is_red = shows_stored_red(viewer, form).await?;
-    viewer.save_draft(form).await?;
+    viewer.save_draft(form)?;
     Ok((!is_red).then(|| Redirect::to(&format!("{path}?draft={}", form.text("draft"))).into_response()))
 }
 

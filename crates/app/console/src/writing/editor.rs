@@ -92,7 +92,7 @@ pub(super) async fn handle_editor_form(
         && !is_unseen
         && let Some(draft) = draft_event(&viewer, &mut form, stored, &rows, pasted.as_ref(), now)
     {
-        viewer.save_draft(&mut form).await?;
+        viewer.save_draft(&mut form)?;
         let source = SourceForm::new(PATH, &form, viewer.account.id);
         let layout = pasted.and_then(|pasted| pasted.layout);
         let fields = form.clone();

@@ -86,7 +86,7 @@ async fn handle_case_form(State((alerts, operations)): Services, viewer: Viewer,
         to: fields.get_all("to"),
         exercise: fields.has("exercise", "yes"),
     };
-    viewer.save_draft(&mut fields).await?;
+    viewer.save_draft(&mut fields)?;
     let source = SourceForm::new(CASE_PATH, &fields, viewer.account.id);
     let form = fields.clone();
     let planned = viewer.read(move |reader| {
@@ -126,7 +126,7 @@ async fn handle_note_form(
 
     fields.set_value("object", extract_object_id(fields.text("object")));
     if !fields.has("action", "change") {
-        viewer.save_draft(&mut fields).await?;
+        viewer.save_draft(&mut fields)?;
         let service = alerts.clone();
         let form = fields.clone();
         match viewer.read(move |reader| plan_note_and_redirect(&service, &operations, reader, &form)).await? {

@@ -11,6 +11,7 @@ use cresset_analysis::pages::SEARCH;
 use cresset_gateway::accounts::Account;
 use cresset_hub::access::{CarriedMarkings, OutputTarget};
 use cresset_policy::ExportSurface;
+use cresset_tasks::block_in_place;
 use cresset_ui::{
     CSV, FormFields, Page, PageError, PageResult, Pager, Viewer, build_download_response, parse_object_id, render,
 };
@@ -100,11 +101,8 @@ async fn download_concerned_accounts_csv(
     Path(id): Path<String>,
 ) -> PageResult {
     let audience = load_concerned_accounts(concerns, &viewer, &id, CSV_EXPORT).await?;
-    viewer
-        .run_blocking_for_page(move || {
-            Ok(build_csv_response("constituents", &audience.object.uuid, render_concerned_accounts_csv(&audience)))
-        })
-        .await
+    let table = block_in_place(|| render_concerned_accounts_csv(&audience));
+    Ok(build_csv_response("constituents", &audience.object.uuid, table))
 }
 
 async fn show_account_concerns(

@@ -18,6 +18,7 @@ use cresset_hub::access::AccountId;
 use cresset_hub::log::two_person::derive_user_number;
 use cresset_protocol::diagnostic::Problem;
 use cresset_protocol::log::events::ActionKind;
+use cresset_tasks::block_in_place;
 use cresset_ui::text::{self, humanise_sector_name};
 use cresset_ui::{
     Form, FormFields, Notice, Page, PageError, PageResult, Pager, StatusTone, Viewer, parse_object_id, redirect_to,
@@ -112,17 +113,15 @@ async fn handle_channel_form(
 
     // Store a valid change. Without a new subscription, the configured one applies again.
     if fields.is_valid() {
-        let operator = viewer.account.id;
-        let channel = name.clone();
         let outcome = match new_subscription {
             Some(_) => "The subscription is saved, and applies from now on",
             None => "The subscription of the configuration file applies again",
         };
-        let change = move || match new_subscription {
-            Some(subscription) => Ok(notifier.override_subscription(&channel, subscription, &operator)),
-            None => Ok(notifier.reset_subscription(&channel, &operator)),
+        let change = || match new_subscription {
+            Some(subscription) => notifier.override_subscription(&name, subscription, &viewer.account.id),
+            None => notifier.reset_subscription(&name, &viewer.account.id),
         };
-        match viewer.run_blocking_for_page(change).await? {
+        match block_in_place(change) {
             Ok(()) => return redirect_with_confirmation(&viewer, &name, outcome),
             Err(SubscribeError::Invalid(error)) => fields.add_error(error.key, &error.reason),
             Err(SubscribeError::Service(error)) => return Err(error.into()),

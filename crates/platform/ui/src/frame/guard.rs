@@ -18,6 +18,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::post;
 use cresset_gateway::recording::{RouteEffect, run_and_record_request};
 use cresset_hub::activity::{Activity, Actor, Credential, Subject};
+use cresset_tasks::block_in_place;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::sync::OwnedMutexGuard;
@@ -123,11 +124,7 @@ async fn run_if_authorised(viewer: &Viewer, mut request: Request, next: Next) ->
 
     let notice_id = FormFields::from_query(request.uri()).optional_text("notice");
     let notice_id = notice_id.filter(|_| request.method() == Method::GET);
-    let notice = match &notice_id {
-        Some(id) => viewer.load_notice(id).await,
-        None => Ok(None),
-    };
-    let notice = match notice {
+    let notice = match notice_id.as_ref().map_or(Ok(None), |id| viewer.load_notice(id)) {
         Ok(notice) => notice.map(Arc::new),
         Err(error) => return error.into_response(),
     };
@@ -157,9 +154,7 @@ async fn add_security_headers(mut response: Response) -> Response {
 }
 
 async fn sign_out(viewer: Viewer, _: Form) -> PageResult {
-    let site = viewer.site.clone();
-    let session = viewer.session.clone();
-    viewer.run_blocking_for_page(move || Ok(site.sessions.revoke_secret(SecretPurpose::Session, &session)?)).await?;
+    block_in_place(|| viewer.site.sessions.revoke_secret(SecretPurpose::Session, &viewer.session))?;
     Ok(([viewer.site.build_set_cookie_header("session", "")], Redirect::to("/signin")).into_response())
 }
 

@@ -15,6 +15,7 @@ use cresset_hub::error::ServiceError;
 use cresset_hub::subject::{GatewayData, SubjectDataItem, SubjectItemVisitor, SubjectValueMatcher};
 use cresset_hub::tables::{Table, TableRows};
 use cresset_provenance::StoreError;
+use cresset_tasks::block_in_place;
 use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
 use tokio::time::{Duration, Instant, sleep_until};
@@ -39,28 +40,22 @@ const UNAVAILABLE: StoreError = StoreError::Inconsistent { what: "draft" };
 
 impl Viewer {
     /// Stores a form with its errors under the id in its field `draft`. Sets that field if it has no usable id.
-    pub async fn save_draft(&self, form: &mut FormFields) -> Result<(), PageError> {
+    pub fn save_draft(&self, form: &mut FormFields) -> Result<(), PageError> {
         if form.pairs().map(|(name, value)| name.len() + value.len()).sum::<usize>() > FORM_BYTES_MAX {
             let message = format!("The form is larger than {} MiB.", FORM_BYTES_MAX >> 20);
             return Err(PageError::new(StatusCode::PAYLOAD_TOO_LARGE, message).with_hint("Go back, and use a part."));
         }
 
-        let store = DraftStore::new(self.context());
-        let account = self.account.id;
-        let fields = form.clone();
         let id =
-            self.run_blocking_for_page(move || Ok(store.save_as(&account, fields.text("draft"), &fields)?)).await?;
+            block_in_place(|| DraftStore::new(self.context()).save_as(&self.account.id, form.text("draft"), form))?;
         form.set_value("draft", id);
         Ok(())
     }
 
     /// A stored form of this person, with its id in the field `draft`; `None` if there is none.
-    pub async fn load_draft(&self, id: &str) -> Result<Option<FormFields>, PageError> {
-        let store = DraftStore::new(self.context());
-        let account = self.account.id;
-        let id = id.to_owned();
-        self.run_blocking_for_page(move || Ok(store.load(&account, &id)?.map(|form| form.with_value("draft", id))))
-            .await
+    pub fn load_draft(&self, id: &str) -> Result<Option<FormFields>, PageError> {
+        let form = block_in_place(|| DraftStore::new(self.context()).load(&self.account.id, id))?;
+        Ok(form.map(|form| form.with_value("draft", id)))
     }
 
     /// Redirects to `path`, whose page then shows the notice.
@@ -68,7 +63,7 @@ impl Viewer {
         let fields = FormFields::default().with_value("heading", &notice.heading).with_value("tone", notice.tone());
         let fields = fields.with_values("line", &notice.lines);
 
-        match cresset_tasks::block_in_place(|| DraftStore::new(self.context()).save(&self.account.id, &fields)) {
+        match block_in_place(|| DraftStore::new(self.context()).save(&self.account.id, &fields)) {
             Ok(id) => redirect_to(&append_notice_id(path, &id)),
             // The action has happened, so the person must still learn its outcome.
             Err(error) => {
@@ -78,8 +73,8 @@ impl Viewer {
         }
     }
 
-    pub(super) async fn load_notice(&self, id: &str) -> Result<Option<Notice>, PageError> {
-        let Some(fields) = self.load_draft(id).await? else { return Ok(None) };
+    pub(super) fn load_notice(&self, id: &str) -> Result<Option<Notice>, PageError> {
+        let Some(fields) = self.load_draft(id)? else { return Ok(None) };
         let Some(heading) = fields.optional_text("heading") else { return Ok(None) };
         Ok(Some(Notice { heading, lines: fields.get_all("line"), is_warning: fields.has("tone", "warn") }))
     }

@@ -161,14 +161,6 @@ impl Viewer {
         };
         cresset_tasks::spawn_blocking(look_up).await?
     }
-
-    /// Runs other blocking work, which reads no content.
-    pub async fn run_blocking_for_page<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T, PageError> + Send + 'static,
-    ) -> Result<T, PageError> {
-        cresset_tasks::spawn_blocking(work).await?
-    }
 }
 
 impl<S: Sync> FromRequestParts<S> for Viewer {

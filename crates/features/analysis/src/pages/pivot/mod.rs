@@ -10,6 +10,7 @@ use cresset_gateway::limits::pad_search_latency;
 use cresset_hub::error::ServiceError;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
+use cresset_tasks::block_in_place;
 use cresset_ui::text::{defang, format_count_with_noun, format_number, format_timestamp};
 use cresset_ui::{
     ColumnChart, Form, FormFields, Page, PageError, PageResult, PageTabs, Pivot, Tab, Viewer, build_download_response,
@@ -82,7 +83,7 @@ async fn show_profile(viewer: Viewer, Path(path): Path<Vec<String>>, query: Form
 
     // An entity has one page, under its preferred name, to which its aliases lead.
     let redirect = |topic| redirect_to(&tab.path(&viewer.pivot_link_codec().encode_url(&Pivot::Topic(topic))));
-    if let Some(topic) = find_redirect_topic(&viewer, pivot.clone()).await? {
+    if let Some(topic) = find_redirect_topic(&viewer, &pivot)? {
         return redirect(topic);
     }
 
@@ -139,11 +140,9 @@ async fn render_profile(
     };
 
     let is_watched = match entity {
-        Some(entity) => {
-            let (saved, account, topic) =
-                (SavedSearches::new(viewer.context()), viewer.account.id, entity.topic.clone());
-            viewer.run_blocking_for_page(move || Ok(saved.watches_topic(&account, topic)?)).await?
-        }
+        Some(entity) => block_in_place(|| {
+            SavedSearches::new(viewer.context()).watches_topic(&viewer.account.id, entity.topic.clone())
+        })?,
         None => false,
     };
 
@@ -211,7 +210,7 @@ async fn report_sighting(viewer: Viewer, Path(token): Path<String>, _: Form) -> 
         return Err(PageError::not_found());
     }
 
-    store_console_sightings(&viewer, targets).await?;
+    store_console_sightings(&viewer, targets)?;
     redirect_to(&format!("/about/{token}?sighted=yes"))
 }
 
@@ -225,21 +224,20 @@ fn decode_pivot(viewer: Viewer, token: &str) -> Result<(Viewer, Pivot), PageErro
 }
 
 /// The entity that a catalogue knows the pivot as, unless the pivot is that entity's own address already.
-async fn find_redirect_topic(viewer: &Viewer, pivot: Pivot) -> Result<Option<String>, PageError> {
+fn find_redirect_topic(viewer: &Viewer, pivot: &Pivot) -> Result<Option<String>, PageError> {
     if matches!(pivot, Pivot::Tag(_)) {
         return Ok(None);
     }
-    let store = ReferenceStore::new(viewer.context());
-    let catalogue = viewer.run_blocking_for_page(move || Ok(store.load_catalogue()?)).await?;
+    let catalogue = block_in_place(|| ReferenceStore::new(viewer.context()).load_catalogue())?;
 
-    let Some(Entity { topic, .. }) = find_catalogue_entity_for_pivot(&catalogue, &pivot) else { return Ok(None) };
+    let Some(Entity { topic, .. }) = find_catalogue_entity_for_pivot(&catalogue, pivot) else { return Ok(None) };
 
     // An operator may have given an entity's preferred name to another, which must not lead in a circle.
     if catalogue.canonical_topic(topic).name != topic.name {
         return Ok(None);
     }
     let preferred = format_topic(topic);
-    Ok(if pivot == Pivot::Topic(preferred.clone()) { None } else { Some(preferred) })
+    Ok(if *pivot == Pivot::Topic(preferred.clone()) { None } else { Some(preferred) })
 }
 
 /// Finds the entity that a topic, a name or the id of a technique means.

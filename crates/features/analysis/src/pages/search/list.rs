@@ -20,6 +20,7 @@ use cresset_hub::access::Reader;
 use cresset_interop::words::beginning;
 use cresset_logscan::Occurrences;
 use cresset_protocol::object::marking::Tlp;
+use cresset_tasks::block_in_place;
 use cresset_ui::text::{format_count_with_noun, format_number};
 use cresset_ui::{
     DraftStore, ExpiringValues, FormFields, Page, PageError, PageResult, Viewer, build_download_response, redirect_to,
@@ -140,7 +141,7 @@ struct ListResults<'t> {
 }
 
 pub(super) async fn handle_pasted_list(viewer: Viewer, form: FormFields) -> PageResult {
-    let Some(id) = store_list(&viewer, &form).await? else {
+    let Some(id) = block_in_place(|| store_list(&viewer, &form))? else {
         return render_list(viewer, form, None, Arc::default()).await;
     };
 
@@ -168,7 +169,9 @@ async fn show_log_report(
     }
 
     let excerpts: Arc<[String]> = report.occurrences.into_iter().map(|found| found.excerpt).collect();
-    let Some(id) = store_list(&viewer, &form).await? else { return render_list(viewer, form, None, excerpts).await };
+    let Some(id) = block_in_place(|| store_list(&viewer, &form))? else {
+        return render_list(viewer, form, None, excerpts).await;
+    };
     cache.insert(id.clone(), excerpts);
     redirect_to(&format!("/search/lists/{id}"))
 }
@@ -181,14 +184,14 @@ pub(super) async fn show_stored_list(
 ) -> PageResult {
     let expired = || PageError::not_found().with_hint("A list is kept for a day, and only for the person who sent it.");
 
-    let mut form = viewer.load_draft(&id).await?.ok_or_else(expired)?.with_value("show", query.text("show"));
+    let mut form = viewer.load_draft(&id)?.ok_or_else(expired)?.with_value("show", query.text("show"));
     form.take_all("draft");
     let excerpts = cache.get(&id).unwrap_or_default();
     render_list(viewer, form, Some(id), excerpts).await
 }
 
 /// Returns the id of the list's address. Without one, as on a full disk, the result answers the form directly.
-async fn store_list(viewer: &Viewer, form: &FormFields) -> Result<Option<String>, PageError> {
+fn store_list(viewer: &Viewer, form: &FormFields) -> Result<Option<String>, PageError> {
     if parse_export_format(form).is_some() || form.raw("values").len() > LIST_BYTES_MAX {
         return Ok(None);
     }
@@ -196,24 +199,18 @@ async fn store_list(viewer: &Viewer, form: &FormFields) -> Result<Option<String>
     let mut fields = form.clone();
     fields.take_all("show");
     fields.take_all("list");
-    let earlier_id = form.text("list").to_owned();
     let drafts = DraftStore::new(viewer.context());
-    let account = viewer.account.id;
-
-    let store = move || {
-        // Turning a page sends the same list again.
-        let is_same = |earlier: FormFields| {
-            earlier.raw("red") == fields.raw("red") && earlier.raw("values").lines().eq(fields.raw("values").lines())
-        };
-        if drafts.load(&account, &earlier_id)?.is_some_and(is_same) {
-            return Ok(Some(earlier_id));
-        }
-        Ok(drafts
-            .save(&account, &fields)
-            .inspect_err(|error| tracing::warn!(%error, "cannot store a pasted list"))
-            .ok())
+    // Turning a page sends the same list again.
+    let is_same = |earlier: FormFields| {
+        earlier.raw("red") == fields.raw("red") && earlier.raw("values").lines().eq(fields.raw("values").lines())
     };
-    viewer.run_blocking_for_page(store).await
+    if drafts.load(&viewer.account.id, form.text("list"))?.is_some_and(is_same) {
+        return Ok(form.optional_text("list"));
+    }
+    Ok(drafts
+        .save(&viewer.account.id, &fields)
+        .inspect_err(|error| tracing::warn!(%error, "cannot store a pasted list"))
+        .ok())
 }
 
 async fn render_list(viewer: Viewer, mut form: FormFields, id: Option<String>, excerpts: Arc<[String]>) -> PageResult {

@@ -22,6 +22,7 @@ use cresset_interop::topic::Topic;
 use cresset_protocol::ids::UnixSeconds;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
+use cresset_tasks::block_in_place;
 use cresset_ui::text::{format_number, humanise_format_name, list_sector_options, look_up_country_name};
 use cresset_ui::{Form, FormFields, Page, PageError, PageResult, Viewer, redirect_to, render_with_status};
 
@@ -333,8 +334,6 @@ async fn mark_hits_read(viewer: Viewer, Path(id): Path<String>, Form { fields, .
 }
 
 async fn delete_search(viewer: Viewer, Path(id): Path<String>, _: Form) -> PageResult {
-    let saved = SavedSearches::new(viewer.context());
-    let account = viewer.account.id;
-    viewer.run_blocking_for_page(move || Ok(saved.delete(&account, &id)?)).await?;
+    block_in_place(|| SavedSearches::new(viewer.context()).delete(&viewer.account.id, &id))?;
     redirect_to(INBOX)
 }
