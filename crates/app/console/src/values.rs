@@ -14,7 +14,6 @@ use cresset_analysis::pages::indicators::{
 };
 use cresset_analysis::sightings::store_console_sightings;
 use cresset_gateway::limits::pad_search_latency;
-use cresset_hub::error::ServiceError;
 use cresset_hub::inputs::DerivationInputs;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::marking::{Marking, Pap, Tlp};
@@ -279,7 +278,7 @@ async fn find_confined_values(
 
     // An object that has such a value in another role, as a victim for example, has a label for it that is unknown here.
     let request = LookupRequest { values: others, known_only: true, ..LookupRequest::default() };
-    let known = viewer.read(move |reader| Ok(look_up_values(&context, reader, &request).map_err(ServiceError::from)?));
+    let known = viewer.read(move |reader| Ok(look_up_values(&context, reader, &request)?));
     confined.extend(known.await?.values.into_iter().map(|row| row.value));
     Ok(confined)
 }
@@ -291,11 +290,7 @@ fn exceeds_note(marking: &Marking) -> bool {
 
 /// Whether a marking restricts more than by TLP and PAP.
 fn has_limits(marking: &Marking, now: UnixSeconds) -> bool {
-    let names_recipients = marking.releasable_to.is_some()
-        || marking.releasable_to_hubs.is_some()
-        || marking.groups.is_some()
-        || !marking.not_releasable_to.is_empty()
-        || !marking.not_releasable_to_hubs.is_empty();
+    let names_recipients = cresset_alerts::has_release_limits(marking);
     let has_deadline = marking.not_before.is_some_and(|end| end > now) || marking.destroy_by.is_some();
     names_recipients || has_deadline || !marking.purposes.is_empty() || !marking.licences.is_empty()
 }

@@ -6,6 +6,7 @@ use cresset_gateway::HttpError;
 use cresset_hub::error::ServiceError;
 use cresset_interop::words::beginning;
 use cresset_provenance::StoreError;
+use cresset_ui::PageError;
 use serde_json::json;
 use thiserror::Error;
 
@@ -73,5 +74,11 @@ impl From<AnalysisError> for HttpError {
             AnalysisError::Service(error) => error.into(),
             AnalysisError::Store(error) => error.into(),
         }
+    }
+}
+
+impl From<AnalysisError> for PageError {
+    fn from(error: AnalysisError) -> Self {
+        ServiceError::from(error).into()
     }
 }

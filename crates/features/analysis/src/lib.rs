@@ -25,7 +25,7 @@ mod source_section;
 #[cfg(test)]
 mod tests;
 
-pub use self::row::{MESSAGE_TITLE, Mention, ObjectRow, ObservedPeriod, find_visible_origin_country};
+pub use self::row::{MESSAGE_TITLE, Mention, ObjectRow, ObservedPeriod, find_schema, find_visible_origin_country};
 pub use error::{AnalysisError, QueryError};
 pub use routes::AnalysisGateway;
 pub use source_section::SourceSection;

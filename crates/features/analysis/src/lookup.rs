@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{Query, Reader, ScanDirection, SearchTerm, TimelineQuery};
+use cresset_hub::access::{Reader, ScanDirection, SearchTerm, TimelineQuery};
 use cresset_hub::text::format_utc_time;
 use cresset_interop::passage::kind_of_galaxy;
 use cresset_interop::topic::Topic;
@@ -17,7 +17,9 @@ use crate::error::{AnalysisError, QueryError, quote_input};
 use crate::export::{ResultExportFormat, format_csv_row, yes_or_no};
 use crate::pasted::{find_line_values, read_value};
 use crate::reference::NAMED_KINDS;
-use crate::resolve::{Blocking, Holder, IndirectMatch, ProfileVerdict, Resolution, explain_benign, resolve_values};
+use crate::resolve::{
+    Blocking, Holder, IndirectMatch, ProfileVerdict, Resolution, build_timeline, explain_benign, resolve_values,
+};
 use crate::row::ObjectRow;
 
 pub use crate::resolve::{detect_type_and_search_terms, is_plain_text_value};
@@ -300,9 +302,8 @@ fn find_first_match_report_time(
     terms: &[SearchTerm],
     direction: ScanDirection,
 ) -> Result<Option<u64>, StoreError> {
-    let query = Query { terms: vec![terms.to_vec()], ..Query::default() };
     let mut reported = None;
-    reader.visit_timeline(&TimelineQuery { query, direction, ..TimelineQuery::default() }, 1, |listed, _| {
+    reader.visit_timeline(&TimelineQuery { direction, ..build_timeline(terms.to_vec()) }, 1, |listed, _| {
         reported = Some(reader.load_times(&listed.handle, &listed.grant)?.reported);
         Ok(ControlFlow::Break(()))
     })?;

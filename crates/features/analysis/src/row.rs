@@ -11,7 +11,7 @@ use cresset_interop::fields::{is_converter_tag, labels};
 use cresset_interop::short_name;
 use cresset_protocol::ids::Country;
 use cresset_protocol::object::marking::Tlp;
-use cresset_protocol::object::schema::FieldRoles;
+use cresset_protocol::object::schema::{FieldRoles, Schema};
 use cresset_provenance::StoreError;
 use cresset_ui::text::format_source_country;
 use serde::{Deserialize, Serialize};
@@ -187,7 +187,7 @@ impl ObjectRow {
 
 impl ObjectRowHeading {
     fn from_view(context: &GatewayContext, opened: &AuthorisedView) -> Self {
-        let schema = context.access.formats().schema(&opened.view().share().media_type);
+        let schema = find_schema(context, opened);
         let units = opened.view().units();
         let tags = select_row_tags(labels(schema, units, FieldRoles::OBJECT_LABEL));
         Self {
@@ -232,4 +232,9 @@ impl Mention {
     pub(crate) fn new(kind: &str, name: impl Display, objects: usize) -> Self {
         Self { kind: kind.to_owned(), name: name.to_string(), objects }
     }
+}
+
+/// The schema of the object's format.
+pub fn find_schema<'c>(context: &'c GatewayContext, object: &AuthorisedView) -> &'c dyn Schema {
+    context.access.formats().schema(&object.view().share().media_type)
 }

@@ -19,7 +19,7 @@ use cresset_hub::tables::{Table, TableRows};
 use cresset_interop::words::beginning;
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -129,19 +129,19 @@ const NAME_CHARS_MAX: usize = 200;
 /// The saved searches of all accounts. Methods that take a reader act on those of its account. All of them block.
 pub struct SavedSearches {
     context: GatewayContext,
-    searches: SavedSearchStore,
+    /// Keyed by `ACCOUNT/ID`.
+    rows: TableRows,
 }
 
 impl SavedSearches {
     /// Opens those of a running hub. This is cheap.
     pub fn new(context: &GatewayContext) -> Self {
-        Self { context: context.clone(), searches: SavedSearchStore::new(context) }
+        Self { context: context.clone(), rows: context.storage.open(Table::SavedSearches) }
     }
 
     /// The account's searches with their new hits, the oldest search first.
     pub fn list_with_new_hits(&self, reader: &Reader<'_>) -> Result<Vec<SavedSearch>, StoreError> {
-        self.searches
-            .load_all(&reader.principal().account)?
+        self.load_all(&reader.principal().account)?
             .into_iter()
             .map(|stored| self.attach_new_hits(reader, stored))
             .collect()
@@ -187,24 +187,24 @@ impl SavedSearches {
     /// Marks the hit at `up_to` and all older ones as read. `None` if the account has no such search.
     pub fn mark_read(&self, reader: &Reader<'_>, id: &str, up_to: &str) -> Result<Option<SavedSearch>, AnalysisError> {
         let account = &reader.principal().account;
-        let Some(stored) = self.searches.get(account, id)? else { return Ok(None) };
+        let Some(stored) = self.get(account, id)? else { return Ok(None) };
         let last = decode_position(up_to)
             .ok_or_else(|| QueryError::unexpected_value("up_to", up_to, "the `up_to` of the saved search"))?;
         let older = self.find_unread_hits(reader, &stored, Some(last), READ_HITS_MAX)?;
 
-        let writer = self.searches.lock_for_writing();
-        let Some(mut stored) = self.searches.get(account, id)? else { return Ok(None) };
+        let writing = CHANGES.lock();
+        let Some(mut stored) = self.get(account, id)? else { return Ok(None) };
         stored.mark_read(older.into_iter().map(|(position, _)| position).chain([last]));
-        writer.put(account, &stored)?;
-        drop(writer);
+        self.put(account, &stored)?;
+        drop(writing);
         Ok(Some(self.attach_new_hits(reader, stored)?))
     }
 
     /// Deletes a search, and returns whether the account had it.
     pub fn delete(&self, account: &AccountId, id: &str) -> Result<bool, StoreError> {
-        let writer = self.searches.lock_for_writing();
-        let Some(stored) = self.searches.get(account, id)? else { return Ok(false) };
-        writer.delete(account, &stored)?;
+        let _writing = CHANGES.lock();
+        let Some(stored) = self.get(account, id)? else { return Ok(false) };
+        self.rows.commit(format!("{account}/{}", stored.id), None)?;
         Ok(true)
     }
 
@@ -212,12 +212,12 @@ impl SavedSearches {
     pub(crate) fn watches_topic(&self, account: &AccountId, topic: String) -> Result<bool, StoreError> {
         let request = SearchRequest { topics: vec![topic], ..SearchRequest::default() };
         let Ok(conditions) = extract_saveable_search_filters(&request) else { return Ok(false) };
-        Ok(self.searches.load_all(account)?.iter().any(|stored| stored.search == conditions))
+        Ok(self.load_all(account)?.iter().any(|stored| stored.search == conditions))
     }
 
     fn insert_or_get_existing(&self, account: &AccountId, new: StoredSearch) -> Result<StoredSearch, AnalysisError> {
-        let writer = self.searches.lock_for_writing();
-        let all = self.searches.load_all(account)?;
+        let _writing = CHANGES.lock();
+        let all = self.load_all(account)?;
         let count = all.len();
         if let Some(same) = all.into_iter().find(|old| old.search == new.search && old.include_red == new.include_red) {
             return Ok(same);
@@ -227,7 +227,7 @@ impl SavedSearches {
                 QueryError::new("search", format!("you have {SAVED_MAX} saved searches; delete one first")).into()
             );
         }
-        writer.put(account, &new)?;
+        self.put(account, &new)?;
         Ok(new)
     }
 
@@ -276,7 +276,15 @@ impl GatewayData for SavedSearches {
         needle: &SubjectValueMatcher,
         visit: SubjectItemVisitor<'_>,
     ) -> Result<(), ServiceError> {
-        self.searches.visit_matches_and_erase_chosen(needle, visit)
+        let _writing = CHANGES.lock();
+        for name in self.rows.list_names("")? {
+            let has_value = self.rows.get(&name)?.is_some_and(|row| needle.is_in_document(&row));
+            if has_value && visit(SubjectDataItem::new("saved search", &name, None))? {
+                self.rows.commit(name, None)?;
+            }
+        }
+
+        Ok(())
     }
 }
 
@@ -366,14 +374,6 @@ const READ_HITS_MAX: usize = 100;
 /// Keeps a change from bringing back a row that is being deleted or erased.
 static CHANGES: Mutex<()> = Mutex::new(());
 
-struct SavedSearchStore(TableRows);
-
-/// The right to change rows.
-struct RowWriter<'s> {
-    rows: &'s TableRows,
-    _lock: MutexGuard<'static, ()>,
-}
-
 #[derive(Serialize, Deserialize)]
 struct StoredSearch {
     id: String,
@@ -406,14 +406,14 @@ impl StoredSearch {
     }
 }
 
-impl SavedSearchStore {
-    fn new(context: &GatewayContext) -> Self {
-        Self(context.storage.open(Table::SavedSearches))
+impl SavedSearches {
+    fn put(&self, account: &AccountId, stored: &StoredSearch) -> Result<(), StoreError> {
+        self.rows.commit_json(format!("{account}/{}", stored.id), stored)
     }
 
     /// An account's searches, the oldest first.
     fn load_all(&self, account: &AccountId) -> Result<Vec<StoredSearch>, StoreError> {
-        let rows = self.0.read_range(format!("{account}/"), "", SAVED_MAX)?;
+        let rows = self.rows.read_range(format!("{account}/"), "", SAVED_MAX)?;
         let mut all =
             Vec::from_iter(rows.iter().filter_map(|(_, row)| serde_json::from_slice::<StoredSearch>(row).ok()));
         all.sort_by_key(|stored| stored.saved_at);
@@ -422,35 +422,5 @@ impl SavedSearchStore {
 
     fn get(&self, account: &AccountId, id: &str) -> Result<Option<StoredSearch>, StoreError> {
         Ok(self.load_all(account)?.into_iter().find(|stored| stored.id == id))
-    }
-
-    fn lock_for_writing(&self) -> RowWriter<'_> {
-        RowWriter { rows: &self.0, _lock: CHANGES.lock() }
-    }
-
-    /// Visits the searches that have a data subject's value, and deletes those that `visit` chooses.
-    fn visit_matches_and_erase_chosen(
-        &self,
-        needle: &SubjectValueMatcher,
-        visit: SubjectItemVisitor<'_>,
-    ) -> Result<(), ServiceError> {
-        let writer = self.lock_for_writing();
-        for name in self.0.list_names("")? {
-            let has_value = self.0.get(&name)?.is_some_and(|row| needle.is_in_document(&row));
-            if has_value && visit(SubjectDataItem::new("saved search", &name, None))? {
-                writer.rows.commit(name, None)?;
-            }
-        }
-        Ok(())
-    }
-}
-
-impl RowWriter<'_> {
-    fn put(&self, account: &AccountId, stored: &StoredSearch) -> Result<(), StoreError> {
-        self.rows.commit_json(format!("{account}/{}", stored.id), stored)
-    }
-
-    fn delete(&self, account: &AccountId, stored: &StoredSearch) -> Result<(), StoreError> {
-        self.rows.commit(format!("{account}/{}", stored.id), None)
     }
 }

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cresset_analysis::exploited::{ExploitedListStore, VulnerabilityCatalogue};
+use cresset_analysis::find_schema;
 use cresset_analysis::pages::indicators::{IndicatorFilter, IndicatorTable, ROWS_PER_PAGE, find_citations};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Memo, Reader};
@@ -119,7 +120,7 @@ impl ObjectPageKind {
 
 impl ObjectOverview {
     fn new(context: &GatewayContext, object: &AuthorisedView, kind: ObjectPageKind) -> Self {
-        let schema = outline::find_schema(context, object);
+        let schema = find_schema(context, object);
         let view = object.view();
         let document =
             if kind == ObjectPageKind::Advisory { context.access.formats().rebuild(view).ok() } else { None };

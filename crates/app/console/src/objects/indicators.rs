@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::Path;
+use cresset_analysis::find_schema;
 use cresset_analysis::pages::indicators::{IndicatorFilter, IndicatorTableRow};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{AuthorisedView, Reader};
@@ -51,7 +52,7 @@ pub(super) fn filter_positions(
     filter: &IndicatorFilter,
 ) -> Vec<usize> {
     // The row of an IntelMQ event stands for all values within it.
-    let accepted = located_indicators(outline::find_schema(context, object), object.view())
+    let accepted = located_indicators(find_schema(context, object), object.view())
         .filter(|(.., indicator)| filter.accepts(indicator))
         .flat_map(|(position, parent, _)| parent.into_iter().chain([position]));
     let accepted = BTreeSet::from_iter(accepted);
@@ -75,7 +76,7 @@ pub(super) fn build_scored_rows(
 
     // A unit is at most one indicator, so the rest of a large object need not be read.
     let page_end = positions.last().map_or(0, |position| position + 1);
-    let on_page: Vec<Indicator> = indicators(outline::find_schema(context, object), object.view())
+    let on_page: Vec<Indicator> = indicators(find_schema(context, object), object.view())
         .take(page_end)
         .filter(|indicator| indicator.to_detect && rows_by_uuid.contains_key(&indicator.uuid))
         .collect();
@@ -153,7 +154,7 @@ impl IndicatorRow {
 pub(super) fn add_intelmq_event_details(context: &GatewayContext, object: &AuthorisedView, rows: &mut [IndicatorRow]) {
     let (Some(first), Some(last)) = (rows.first(), rows.last()) else { return };
     let range = first.unit.position..last.unit.position + EVENT_UNITS_MAX;
-    let schema = outline::find_schema(context, object);
+    let schema = find_schema(context, object);
     let mut rows: BTreeMap<[u8; 16], _> = rows.iter_mut().filter_map(|row| Some((row.unit.uuid?.0, row))).collect();
 
     for unit in object.view().units().at(range) {
@@ -346,7 +347,7 @@ fn remove_false_positives(
     }
 
     // The value may have been reported in another object, which may no longer have it.
-    let schema = outline::find_schema(context, object);
+    let schema = find_schema(context, object);
     for indicator in indicators(schema, object.view()).filter(|indicator| indicator.uuid == attribute) {
         for sighting in sightings.load_false_positives()?.find_sightings_excluding_indicator(reader, &indicator) {
             sightings.remove_first_removable_sighting(principal, &sighting, |uuid| *uuid == sighting)?;

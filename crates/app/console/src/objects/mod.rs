@@ -19,6 +19,7 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use cresset_analysis::exploited::ExploitedListStore;
+use cresset_analysis::find_schema;
 use cresset_analysis::pages::{RelatedObjectsCard, SEARCH};
 use cresset_control::objects::convert_view;
 use cresset_gateway::GatewayContext;
@@ -279,7 +280,7 @@ impl ObjectPageDetails {
         }
 
         // Its content, in the layout for its media type.
-        let schema = outline::find_schema(context, object);
+        let schema = find_schema(context, object);
         let media_type = object.view().share().media_type.as_str();
         let (kind, what) = ObjectPageKind::from_media_type(media_type);
         let sightings = ObjectSightingCounts::new(context, context.sightings.list_visible(reader, handle)?);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use cresset_analysis::find_schema;
 use cresset_gateway::{GatewayContext, HubInfo};
 use cresset_hub::access::{AuthorisedView, ObjectHandle, ReadGrant, Reader};
 use cresset_hub::catalog::extract_short_title;
@@ -279,10 +280,6 @@ pub(super) fn build_unit_rows_at_positions(
 pub(crate) fn format_heading(context: &GatewayContext, object: &AuthorisedView) -> String {
     let title = extract_short_title(find_schema(context, object), object.view().units());
     title_with_exercise_marker(if title.is_empty() { UNTITLED } else { &title }, object.grant().shows_exercise())
-}
-
-pub(crate) fn find_schema<'c>(context: &'c GatewayContext, object: &AuthorisedView) -> &'c dyn Schema {
-    context.access.formats().schema(&object.view().share().media_type)
 }
 
 /// The whole object's handling restrictions other than TLP.

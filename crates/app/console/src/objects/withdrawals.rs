@@ -7,6 +7,7 @@ use askama::Template;
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::routing::get;
+use cresset_analysis::find_schema;
 use cresset_control::withdrawals::types::{
     CopyState, CopyStatus, HubReceipt, OwnWithdrawal, ReceivedWithdrawal, UNSEEN_CHANNELS,
 };
@@ -356,8 +357,7 @@ fn list_indicators_to_unblock(
 ) -> Result<Vec<(String, String)>, StoreError> {
     let object = if newest.is_withdrawn { reader.open_version_unlogged(newest)? } else { None };
     let Some(object) = object else { return Ok(Vec::new()) };
-    let detected =
-        indicators(outline::find_schema(context, &object), object.view()).filter(|indicator| indicator.to_detect);
+    let detected = indicators(find_schema(context, &object), object.view()).filter(|indicator| indicator.to_detect);
     let distinct = BTreeSet::from_iter(
         detected.map(|indicator| (indicator.type_name, shorten_to_line(&indicator.value, VALUE_CHARS_MAX))),
     );

@@ -205,26 +205,15 @@ fn format_entity_identity(entity: &EntityProfile) -> String {
         + &table.render_section("What catalogues say")
 }
 
-/// Splits an entity's aliases into its own and those that can also mean another entity.
-fn split_unique_and_ambiguous_aliases(entity: &EntityProfile) -> (Vec<&str>, Vec<String>) {
-    let mut own_aliases = Vec::new();
-    let mut shared_aliases = Vec::new();
-    for alias in &entity.aliases {
-        if alias.also_means.is_empty() {
-            own_aliases.push(alias.name.as_str());
-        } else {
-            shared_aliases.push(format!("{} (also {})", alias.name, alias.also_means.join(", ")));
-        }
-    }
-    (own_aliases, shared_aliases)
-}
-
 /// Tabulates what catalogues say about an entity, such as a threat actor or a technique. Empty rows are left out.
 ///
 /// This is the "who is this?" part of `cresset lookup`. Catalogues are reference works such as MITRE ATT&CK.
 fn build_identity_table(entity: &EntityProfile) -> Table {
     // Reports under an alias that can also mean another entity are not counted, so such aliases get their own row.
-    let (own_aliases, shared_aliases) = split_unique_and_ambiguous_aliases(entity);
+    let (own, shared): (Vec<_>, Vec<_>) = entity.aliases.iter().partition(|alias| alias.also_means.is_empty());
+    let own_aliases = Vec::from_iter(own.iter().map(|alias| alias.name.as_str()));
+    let shared_aliases =
+        Vec::from_iter(shared.iter().map(|alias| format!("{} (also {})", alias.name, alias.also_means.join(", "))));
 
     // Tactics, the attacker's goals such as "Initial Access", are shown only for a technique.
     let mut tactics = Vec::new();
@@ -402,8 +391,7 @@ fn format_groups(report: &LogReport, groups: &[ReportGroup<'_>]) -> String {
 
 fn format_group(report: &LogReport, group: &ReportGroup<'_>) -> String {
     let object = group.object;
-    let from =
-        format_reporter(object.country.as_deref(), object.imported_from.as_deref(), object.organisation.as_deref());
+    let from = super::related::format_origin(object);
     let facts = [group.names(), object.format_reported_day(), from, object.tlp.label().to_owned(), object.uuid.clone()];
     let facts = Vec::from_iter(facts.into_iter().filter(|fact| !fact.is_empty())).join("  ");
     let mut text = format!("\n{}\n  {}\n", escape_untrusted(group.title()), escape_untrusted(&facts));

@@ -7,10 +7,9 @@ use cresset_api::client::ControlClient;
 use cresset_api::{CommandResult, Output, Table, files};
 use cresset_hub::text::{escape_untrusted, format_utc_time};
 
+use crate::exploited::ImportQuery;
 use crate::reference;
-use crate::reference::{
-    AliasAction, AliasRequest, FILE_BYTES_MAX, ImportQuery, ReferenceImportResponse, ReferenceStatus,
-};
+use crate::reference::{AliasAction, AliasRequest, FILE_BYTES_MAX, ReferenceImportResponse, ReferenceStatus};
 
 /// The subcommands of `cresset reference`.
 #[derive(Debug, Subcommand)]

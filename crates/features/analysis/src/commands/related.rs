@@ -49,9 +49,7 @@ fn format_related_object(hit: &RelatedObject) -> String {
     let mut facts = Table::new(2);
     facts.add_row(["title", &format_object_title(object)]);
     facts.add_row(["object", &format!("{}  {}", object.uuid, object.tlp.label())]);
-    let from =
-        format_reporter(object.country.as_deref(), object.imported_from.as_deref(), object.organisation.as_deref());
-    facts.add_row(["from", &from]);
+    facts.add_row(["from", &format_origin(object)]);
 
     if let Some(days) = object.format_observed_days() {
         facts.add_row(["observed", &days]);
@@ -97,4 +95,8 @@ pub(crate) fn format_reporter(
         Some(organisation) => format!("{country}, {organisation}"),
         None => country,
     }
+}
+
+pub(crate) fn format_origin(object: &ObjectRow) -> String {
+    format_reporter(object.country.as_deref(), object.imported_from.as_deref(), object.organisation.as_deref())
 }

@@ -24,7 +24,7 @@ use cresset_ui::{CSV, FormFields, Page, PageError, PageResult, Pager, Pivot, Vie
 use super::navigation::SEARCH;
 use crate::export::{format_csv_row, yes_or_no};
 use crate::pasted::strip_port;
-use crate::row::ObjectRow;
+use crate::row::{ObjectRow, find_schema};
 
 const INDICATORS_MAX: usize = 50_000;
 /// Longer values are rules or prose.
@@ -65,7 +65,7 @@ impl ListedIndicator {
     /// The indicators of an object, without links to articles, prose, rules, and the identifiers of victims and bystanders.
     fn iter_in_object<'o>(context: &'o GatewayContext, object: &'o AuthorisedView) -> impl Iterator<Item = Self> + 'o {
         let view = object.view();
-        let schema = context.access.formats().schema(&view.share().media_type);
+        let schema = find_schema(context, object);
         let cited = find_citations(schema, view);
         let attributes: HashSet<ObjectUuid> =
             view.units().of_kind(UnitKind::Attribute).filter_map(|unit| unit.uuid).collect();

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AuthorisedView, Query, Reader, SearchTerm, TermMatcher, TimelineQuery, VisibleObject};
+use cresset_hub::access::{AuthorisedView, Reader, SearchTerm, TermMatcher, TimelineQuery, VisibleObject};
 use cresset_hub::sightings::{REPEAT_WINDOW_S, SightingReporter, VisibleSighting};
 use cresset_interop::background::is_background;
 use cresset_interop::benign::Guard;
@@ -28,8 +28,8 @@ use cresset_provenance::StoreError;
 use super::response::{DayTally, ProfileCoverage, ReporterTally, SightingTally};
 use super::subject::ProfileSubject;
 use crate::reference::{Entity, NAMED_KINDS, ReferenceCatalogue};
-use crate::resolve::shorten_comment;
-use crate::row::{Mention, ObjectRow};
+use crate::resolve::{build_timeline, shorten_comment};
+use crate::row::{Mention, ObjectRow, find_schema};
 
 #[derive(Default)]
 pub(super) struct ProfileEvidence {
@@ -191,7 +191,10 @@ pub(super) fn find_mentions(
     reports: &[VisibleObject],
 ) -> Result<Vec<ObjectRow>, StoreError> {
     let Some(phrase) = Phrase::of(&topic.name) else { return Ok(Vec::new()) };
-    let timeline = build_mention_query(topic, &phrase, reports);
+    // The topic term finds nothing beyond the skipped reports, but it makes the reader leave out published catalogues.
+    let terms = vec![SearchTerm::Words(phrase.clone()), SearchTerm::Topic(topic.clone())];
+    let skip = reports.iter().map(|report| report.handle.timeline_position()).collect();
+    let timeline = TimelineQuery { skip, ..build_timeline(terms) };
 
     let mut rows = Vec::new();
     let mut examined = 0;
@@ -201,7 +204,7 @@ pub(super) fn find_mentions(
         let Some(object) = object else { return Ok(ControlFlow::Continue(())) };
 
         // The index also matches descriptions that were copied from a catalogue, which do not count.
-        let schema = context.access.formats().schema(&object.view().share().media_type);
+        let schema = find_schema(context, &object);
         if object.view().units().iter().any(|unit| has_phrase_outside_copied_description(schema, &unit, &phrase)) {
             rows.push(ObjectRow::from_view(context, &object).load_import_origin(
                 reader,
@@ -216,14 +219,6 @@ pub(super) fn find_mentions(
         Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
     Ok(rows)
-}
-
-/// Builds the query for the objects that have `phrase`, other than `reports`.
-fn build_mention_query(topic: &Topic, phrase: &Phrase, reports: &[VisibleObject]) -> TimelineQuery {
-    // The topic term finds nothing beyond the skipped reports, but it makes the reader leave out published catalogues.
-    let terms = vec![vec![SearchTerm::Words(phrase.clone()), SearchTerm::Topic(topic.clone())]];
-    let skip = reports.iter().map(|report| report.handle.timeline_position()).collect();
-    TimelineQuery { query: Query { terms, ..Query::default() }, skip, ..TimelineQuery::default() }
 }
 
 pub(super) fn has_phrase_outside_copied_description(schema: &dyn Schema, unit: &Unit, phrase: &Phrase) -> bool {
@@ -267,25 +262,8 @@ struct ObjectContents {
     subject_tag: Option<String>,
 }
 
-impl ObjectContents {
-    /// Adds the values that `unit` states, other than the subject. Vulnerabilities are listed as topics instead.
-    fn add_values(&mut self, subject: &ProfileSubject, schema: &dyn Schema, unit: &Unit) {
-        for value in stated_values(schema, unit) {
-            if !matches!(value, Observable::Vulnerability(_)) && !subject.equals_value(&value) {
-                self.values.insert(value);
-            }
-        }
-    }
-}
-
 /// For each item: how many objects contain it, and the item count of the smallest such object. Smaller objects win ties.
 struct CooccurrenceCounts<T>(BTreeMap<T, (usize, usize)>);
-
-impl<T> Default for CooccurrenceCounts<T> {
-    fn default() -> Self {
-        Self(BTreeMap::new())
-    }
-}
 
 impl<T: Ord> CooccurrenceCounts<T> {
     fn add(&mut self, items: BTreeSet<T>) {
@@ -316,8 +294,8 @@ impl<'c> Cooccurrences<'c> {
             catalogue,
             sought: sought.collect(),
             topic,
-            values: CooccurrenceCounts::default(),
-            topics: CooccurrenceCounts::default(),
+            values: CooccurrenceCounts(BTreeMap::new()),
+            topics: CooccurrenceCounts(BTreeMap::new()),
             techniques: BTreeMap::new(),
             units: 0,
             objects: 0,
@@ -398,7 +376,10 @@ impl<'c> Cooccurrences<'c> {
 
             // A cited source is not a finding, so its values do not count.
             if contents.values.len() <= PER_OBJECT_MAX && !cited.contains(&position) {
-                contents.add_values(subject, schema, &unit);
+                // A CVE is counted as a topic.
+                let is_other =
+                    |value: &Observable| !matches!(value, Observable::Vulnerability(_)) && !subject.equals_value(value);
+                contents.values.extend(stated_values(schema, &unit).into_iter().filter(is_other));
             }
 
             // Collect the topics, and remember the names that this object uses for them.

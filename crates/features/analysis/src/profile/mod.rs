@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AuthorisedView, Query, Reader, SearchTerm, TermMatcher, TimelineQuery, VisibleObject};
+use cresset_hub::access::{AuthorisedView, Reader, SearchTerm, TermMatcher, TimelineQuery, VisibleObject};
 use cresset_hub::detection::ValueAssessment;
 use cresset_interop::observable::CveId;
 use cresset_interop::topic::{Topic, TopicKind};
@@ -25,8 +25,10 @@ use self::subject::ProfileSubject;
 use crate::error::{AnalysisError, QueryError};
 use crate::exploited::ExploitedListStore;
 use crate::reference::{NAMED_KINDS, ReferenceCatalogue, ReferenceStore};
-use crate::resolve::{Holder, MatchKind, Resolution, explain_benign, find_named_topics, resolve_values};
-use crate::row::{Mention, ObjectRow};
+use crate::resolve::{
+    Holder, MatchKind, Resolution, build_timeline, explain_benign, find_named_topics, resolve_values,
+};
+use crate::row::{Mention, ObjectRow, find_schema};
 
 pub use self::response::{
     DayTally, EntityProfile, ProfileCoverage, ReporterTally, SightingTally, SubjectProfile, TechniqueUse,
@@ -85,7 +87,7 @@ impl<'c> ProfileScan<'c> {
         listed: VisibleObject,
         object: &AuthorisedView,
     ) -> Result<(), StoreError> {
-        let schema = context.access.formats().schema(&object.view().share().media_type);
+        let schema = find_schema(context, object);
         self.evidence.add_object(context, reader, subject, schema, object)?;
         let names = self.seen_with.add_object(subject, matcher, schema, object.view());
         self.spellings.insert(listed.handle.object.uuid.hyphenated(), names);
@@ -116,16 +118,6 @@ impl<'c> ProfileScan<'c> {
         self.rows.push(row.clone());
     }
 
-    /// Reports how much the scan has covered.
-    fn compute_coverage(&self, context: &GatewayContext) -> ProfileCoverage {
-        ProfileCoverage {
-            objects: self.rows.len(),
-            more: self.more,
-            seen_with_objects: self.seen_with.objects,
-            incomplete: context.access.has_unreadable_objects(),
-        }
-    }
-
     /// Keeps only the first `limit` rows, and their spellings.
     fn truncate_rows(&mut self, limit: usize) {
         self.rows.truncate(limit);
@@ -144,7 +136,10 @@ pub fn build_profile(
     request: &ProfileRequest,
 ) -> Result<SubjectProfile, AnalysisError> {
     let asked = ProfileSubject::from_request(request)?;
-    let limit = resolve_list_limit(request)?;
+    let limit = request.limit.unwrap_or(LISTED);
+    if limit > OBJECTS_MAX {
+        return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
+    }
 
     // Read the objects that contain the subject.
     let reader = &reader.with_all_formats().for_unmarked_output();
@@ -166,7 +161,12 @@ pub fn build_profile(
 
     // Say who reported it. If several hubs repeat the same sources, say that too, since repetition is not a
     // confirmation. Then decide the verdict.
-    let coverage = scan.compute_coverage(context);
+    let coverage = ProfileCoverage {
+        objects: scan.rows.len(),
+        more: scan.more,
+        seen_with_objects: scan.seen_with.objects,
+        incomplete: context.access.has_unreadable_objects(),
+    };
     let reporters = tally_reporters(&scan.rows);
     let sources = reader.group_by_source(&scan.covered)?;
     if let Some(matched) = &resolution.matched {
@@ -240,15 +240,6 @@ fn resolve_subject(
     Ok((subject, resolution))
 }
 
-/// Returns how many objects the profile is to list, and refuses a number above the maximum.
-fn resolve_list_limit(request: &ProfileRequest) -> Result<usize, AnalysisError> {
-    let limit = request.limit.unwrap_or(LISTED);
-    if limit > OBJECTS_MAX {
-        return Err(QueryError::new("limit", format!("at most {OBJECTS_MAX} objects can be listed")).into());
-    }
-    Ok(limit)
-}
-
 /// Reads the objects that contain `subject`, newest first, until the limit on objects or on units is reached.
 ///
 /// The subject is the value, tag or topic that the user has looked up. Units are the parts of an object, such as
@@ -294,8 +285,7 @@ fn scan_objects<'c>(
 fn build_scan_query(subject: &ProfileSubject, terms: Vec<SearchTerm>) -> TimelineQuery {
     // A value in a bulk list has nothing to do with the other entries, so such a list is not read whole.
     let whole_units_max = if matches!(subject, ProfileSubject::Value { .. }) { BULK_LIST_UNITS } else { u64::MAX };
-    let query = Query { terms: vec![terms], ..Query::default() };
-    TimelineQuery { query, whole_units_max: Some(whole_units_max), ..TimelineQuery::default() }
+    TimelineQuery { whole_units_max: Some(whole_units_max), ..build_timeline(terms) }
 }
 
 /// Whether the subject is a name that `object` has only in a description that was copied from a catalogue.
@@ -306,7 +296,7 @@ fn is_only_in_copied_text(
     object: &AuthorisedView,
 ) -> bool {
     let ProfileSubject::Name(_, phrase) = subject else { return false };
-    let schema = context.access.formats().schema(&object.view().share().media_type);
+    let schema = find_schema(context, object);
     !object.view().units().iter().any(|unit| {
         has_phrase_outside_copied_description(schema, &unit, phrase)
             || !topic_matcher.match_unit(schema, &unit).is_empty()
@@ -332,7 +322,12 @@ fn decide_verdict(
 
     // Only a value that some object marks for detection has an assessment.
     if let Some(assessment) = assessment {
-        return derive_verdict_and_explanation(&assessment, &summary);
+        let reason = match assessment.exclusion_reason(0) {
+            None if assessment.is_stale() => "Nobody has reported or seen it lately, so it may have changed hands",
+            None => "It is marked for detection",
+            Some(exclusion) => &format!("It is not used for detection: {exclusion}"),
+        };
+        return (ProfileVerdict::from_assessment(&assessment), format!("{summary} {reason}."));
     }
 
     if !exploited_lists.is_empty() {
@@ -415,15 +410,4 @@ fn describe_exploitation(
     let ransomware = if known.known_ransomware_use { " Ransomware uses it." } else { "" };
     let sentences = format!("Listed by {} since {}.{ransomware} ", sources.join(" and "), known.added);
     Ok((sources, sentences))
-}
-
-fn derive_verdict_and_explanation(assessment: &ValueAssessment, reported: &str) -> (ProfileVerdict, String) {
-    let explanation = match assessment.exclusion_reason(0) {
-        None if assessment.is_stale() => {
-            format!("{reported} Nobody has reported or seen it lately, so it may have changed hands.")
-        }
-        None => format!("{reported} It is marked for detection."),
-        Some(exclusion) => format!("{reported} It is not used for detection: {exclusion}."),
-    };
-    (ProfileVerdict::from_assessment(assessment), explanation)
 }

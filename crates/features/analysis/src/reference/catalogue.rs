@@ -79,9 +79,7 @@ impl ReferenceCatalogue {
     pub fn build_search_terms(&self, topic: &Topic) -> Vec<SearchTerm> {
         let mut terms = self.build_explicit_topic_terms(topic);
         if topic.kind == TopicKind::Malware {
-            let names = self.list_distinctive_spellings_of_malware(topic);
-            terms.extend(list_tag_spellings(names.iter().map(String::as_str)).into_iter().map(SearchTerm::Tag));
-            terms.extend(names.iter().map(String::as_str).filter_map(build_title_phrase_search_term));
+            terms.extend(build_tag_and_title_terms(&self.list_distinctive_spellings_of_malware(topic)));
             return terms;
         }
         if topic.kind != TopicKind::Actor || CveId::read(&topic.name).is_some() {
@@ -458,7 +456,13 @@ pub(super) fn list_tag_spellings<'n>(names: impl IntoIterator<Item = &'n str>) -
 }
 
 fn is_ordinary_word(name: &str) -> bool {
-    ORDINARY_WORDS.split(' ').any(|word| word.eq_ignore_ascii_case(name))
+    contains_word(ORDINARY_WORDS, name)
+}
+
+pub(super) fn build_tag_and_title_terms(names: &[String]) -> impl Iterator<Item = SearchTerm> {
+    let names = names.iter().map(String::as_str);
+    let tags = list_tag_spellings(names.clone()).into_iter().map(SearchTerm::Tag);
+    tags.chain(names.filter_map(build_title_phrase_search_term))
 }
 
 #[cfg(test)]

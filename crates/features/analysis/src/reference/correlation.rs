@@ -1,14 +1,13 @@
 //! The names that relate reports: which actors and malware a report is about and which it only mentions, how each is looked up, and
 //! which actors are different.
 
-use cresset_hub::access::{EntityTerms, NameMatch, ObjectNames, SearchTerm};
+use cresset_hub::access::{EntityTerms, NameMatch, ObjectNames};
 use cresset_interop::feature::is_public_tool;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_interop::words::{NormalisedWords, Phrase, each_word};
 
 use super::catalogue::{
-    ReferenceCatalogue, build_malware_phrases, build_title_phrase_search_term, has_digit_or_camel_case,
-    is_generic_name, list_tag_spellings,
+    ReferenceCatalogue, build_malware_phrases, build_tag_and_title_terms, has_digit_or_camel_case, is_generic_name,
 };
 use super::entity::Entity;
 
@@ -61,8 +60,7 @@ impl ReferenceCatalogue {
             None => Vec::from_iter(has_digit_or_camel_case(&topic.name).then(|| topic.name.clone())),
         };
         let mut terms = self.build_explicit_topic_terms(topic);
-        terms.extend(list_tag_spellings(names.iter().map(String::as_str)).into_iter().map(SearchTerm::Tag));
-        terms.extend(names.iter().map(String::as_str).filter_map(build_title_phrase_search_term));
+        terms.extend(build_tag_and_title_terms(&names));
         EntityTerms { topic: self.canonical_topic(topic), terms }
     }
 

@@ -33,11 +33,11 @@ use cresset_protocol::ids::SECONDS_PER_DAY;
 use cresset_tasks::block_in_place;
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use url::Url;
 
+use crate::exploited::ImportQuery;
 use crate::source_section::{
     FileStamp, SourceLocation, SourceSection, check_sections, read_file_stamp, unreadable_file_error,
 };
@@ -136,13 +136,6 @@ const URL_EVERY_S: u64 = SECONDS_PER_DAY;
 /// Validates the sections. The error names the invalid section and the reason.
 pub fn check_sources(sources: &[SourceSection]) -> Result<(), String> {
     check_sections("reference", "cresset reference import", sources, |source| source.parse_location().err())
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ImportQuery {
-    #[serde(default)]
-    pub(crate) force: bool,
 }
 
 /// Reads a request's body in blocking code, without holding all of it.

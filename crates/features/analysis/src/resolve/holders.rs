@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::rc::Rc;
 
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{AuthorisedView, Query, Reader, TermMatcher, TimelineQuery, ValueMatches, VisibleObject};
+use cresset_hub::access::{AuthorisedView, Query, Reader, TermMatcher, ValueMatches, VisibleObject};
 use cresset_hub::detection::{IndicatorReport, ValueAssessment};
 use cresset_hub::sightings::LatestSightingTimes;
 use cresset_interop::benign::Guard;
@@ -18,8 +18,8 @@ use cresset_protocol::object::cti::UnitKind;
 use cresset_provenance::StoreError;
 
 use super::candidates::Candidate;
-use super::{Blocking, MatchKind};
-use crate::row::ObjectRow;
+use super::{Blocking, MatchKind, build_timeline};
+use crate::row::{ObjectRow, find_schema};
 
 /// Candidates that the index is asked about together, before any object is opened.
 const PROBE_GROUP: usize = 16;
@@ -115,8 +115,7 @@ impl HolderSearch<'_> {
 
     /// The holders of one candidate that arrived last.
     pub(super) fn find_newest(&self, candidate: &Candidate) -> Result<Vec<Holder>, StoreError> {
-        let query = Query { terms: vec![candidate.terms.clone()], ..Query::default() };
-        let timeline = TimelineQuery { query, ..TimelineQuery::default() };
+        let timeline = build_timeline(candidate.terms.clone());
         let matcher = TermMatcher::new(&timeline.query.terms);
 
         let mut holders = Vec::new();
@@ -173,7 +172,7 @@ impl HolderSearch<'_> {
     }
 
     fn find_matching_units(&self, object: &AuthorisedView, matcher: &TermMatcher<'_>) -> MatchingUnits {
-        let schema = self.context.access.formats().schema(&object.view().share().media_type);
+        let schema = find_schema(self.context, object);
         let mut units = MatchingUnits::new();
         for (number, unit) in object.view().units().iter().enumerate() {
             let positions = matcher.match_unit(schema, &unit);
@@ -199,7 +198,7 @@ impl HolderSearch<'_> {
         let positions = units.values().flat_map(|(_, positions)| positions);
         let mut holders = BTreeMap::from_iter(positions.map(|position| (*position, empty.clone())));
 
-        let schema = self.context.access.formats().schema(&object.view().share().media_type);
+        let schema = find_schema(self.context, object);
         let sightings = self.context.sightings.summarise_for_reader(self.reader, handle)?;
         let reported = self.reader.load_report_time(handle)?;
         for (number, _, indicator) in located_indicators(schema, object.view()) {

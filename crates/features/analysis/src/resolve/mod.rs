@@ -8,6 +8,7 @@ mod holders;
 mod resolver;
 mod urls;
 
+use cresset_hub::access::{Query, SearchTerm, TimelineQuery};
 use cresset_hub::detection::{ExclusionReason, ValueAssessment};
 use cresset_ui::text::defang;
 use serde::{Deserialize, Serialize};
@@ -150,4 +151,9 @@ impl Blocking {
             (None, None) => "In the block lists".to_owned(),
         }
     }
+}
+
+/// The objects that have any of the `terms`, newest first.
+pub(crate) fn build_timeline(terms: Vec<SearchTerm>) -> TimelineQuery {
+    TimelineQuery { query: Query { terms: vec![terms], ..Query::default() }, ..TimelineQuery::default() }
 }

@@ -10,9 +10,7 @@ use std::sync::Arc;
 
 use cresset_api::reading::internal_principal;
 use cresset_gateway::GatewayContext;
-use cresset_hub::access::{
-    CarriedMarkings, ObjectHandle, OutputTarget, Query, Reader, SearchTerm, TimelineQuery, VisibleObject,
-};
+use cresset_hub::access::{CarriedMarkings, ObjectHandle, OutputTarget, Reader, SearchTerm, VisibleObject};
 use cresset_hub::benign::parse_value;
 use cresset_hub::detection::{
     CheckedReport, ExclusionReason, GrowthCheck, IndicatorAssessor, Use, ValueAssessment, assess_reports, verdict,
@@ -29,10 +27,11 @@ use cresset_provenance::StoreError;
 
 use super::candidates::{Candidate, Candidates};
 use super::holders::{Finding, HeldReport, Holder, HolderSearch};
-use super::{Blocking, IndirectMatch, MatchKind, ProfileVerdict};
+use super::{Blocking, IndirectMatch, MatchKind, ProfileVerdict, build_timeline};
 use crate::error::AnalysisError;
 use crate::exploited::ExploitedListStore;
 use crate::reference::ReferenceStore;
+use crate::row::find_schema;
 
 /// What is known about one value.
 #[derive(Default)]
@@ -293,10 +292,8 @@ const NAMED: [TopicKind; 4] = [TopicKind::Campaign, TopicKind::Actor, TopicKind:
 
 /// Whether some visible object has one of the terms.
 fn has_matching_object(reader: &Reader<'_>, terms: Vec<SearchTerm>) -> Result<bool, StoreError> {
-    let timeline =
-        TimelineQuery { query: Query { terms: vec![terms], ..Query::default() }, ..TimelineQuery::default() };
     let mut is_found = false;
-    reader.visit_timeline(&timeline, 1, |_, _| {
+    reader.visit_timeline(&build_timeline(terms), 1, |_, _| {
         is_found = true;
         Ok(ControlFlow::Break(()))
     })?;
@@ -524,7 +521,7 @@ impl<'a> BlockingCheck<'a> {
         let Some(object) = reader.open_matching(handle, &self.terms)? else {
             return Ok(ServedIndicators::Only(HashSet::new()));
         };
-        let schema = self.search.context.access.formats().schema(&object.view().share().media_type);
+        let schema = find_schema(self.search.context, &object);
         Ok(ServedIndicators::Only(indicators(schema, object.view()).map(|indicator| indicator.uuid).collect()))
     }
 }

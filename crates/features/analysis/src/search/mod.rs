@@ -37,7 +37,7 @@ use self::page::PassageText;
 use self::scan::ListedHit;
 use crate::error::{AnalysisError, QueryError};
 use crate::reference::ReferenceStore;
-use crate::row::ObjectRow;
+use crate::row::{ObjectRow, find_schema};
 
 pub(crate) use self::cursor::{MatchMode, decode_position, encode_position};
 pub use self::page::{ObjectSearchHit, SearchPage, Snippet};
@@ -95,7 +95,7 @@ fn read_page(
         ambiguous: describe_ambiguous_topics(scan.context, &request.topics)?,
         as_prefixes: mode == MatchMode::Prefixes,
         only_catalogues: mode == MatchMode::Catalogues && !found.is_empty(),
-        ranked_in_groups_of: if is_ranked && total.is_none() { Some(RANKED_TOGETHER) } else { None },
+        ranked_in_groups_of: (is_ranked && total.is_none()).then_some(RANKED_TOGETHER),
         hits: scan.load_import_origins_for_hits(found)?,
         next: next.map(|start| ObjectSearchCursor { mode, start }.encode()),
         total,
@@ -245,11 +245,11 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
     ///
     /// Ranking all hits of a search would cost too much, so they are read in groups of a fixed size, and sorted by
     /// relevance within each group.
-    fn read_page(&self, start: GroupStart, below: Option<Rank>, limit: usize) -> Result<OrderedHits, StoreError> {
+    fn read_page(&self, start: GroupStart, mut below: Option<Rank>, limit: usize) -> Result<OrderedHits, StoreError> {
         let mut page = OrderedHits::default();
-        let mut next_group = page.fill_page_from_ranked_group(start, self.read_and_rank_group(start)?, below, limit);
+        let mut next_group = Some(start);
         while let Some(start) = next_group {
-            next_group = page.fill_page_from_ranked_group(start, self.read_and_rank_group(start)?, None, limit);
+            next_group = page.fill_page_from_ranked_group(start, self.read_and_rank_group(start)?, below.take(), limit);
         }
         Ok(page)
     }
@@ -292,7 +292,6 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
         excluded: &[Vec<SearchTerm>],
     ) -> Result<(), StoreError> {
         let matcher = TermMatcher::new(excluded);
-        let excluded_count = excluded.len();
 
         // Ask for enough hits to fill the group, and one more to learn whether another group follows.
         let expected = RANKED_TOGETHER + 1 - group.hits.len();
@@ -303,9 +302,9 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
             let Some(opened) = opened else { return Ok(ControlFlow::Continue(())) };
 
             // This keeps an object that was ranked for its headline from appearing again among the other hits.
-            let is_excluded = excluded_count > 0
-                && self.scan.reader.find_matching_value_indexes(&opened, &matcher, excluded_count).len()
-                    == excluded_count;
+            let is_excluded = !excluded.is_empty()
+                && self.scan.reader.find_matching_value_indexes(&opened, &matcher, excluded.len()).len()
+                    == excluded.len();
             if is_excluded {
                 return Ok(ControlFlow::Continue(()));
             }
@@ -329,7 +328,7 @@ impl<'r, 's, 'a> Ranking<'r, 's, 'a> {
         in_headlines: bool,
     ) -> (Rank, ListedHit) {
         let context = self.scan.context;
-        let schema = context.access.formats().schema(&opened.view().share().media_type);
+        let schema = find_schema(context, opened);
         let units = opened.view().units();
         let (score, snippet) = compute_score_and_snippet(schema, units, &self.words);
         let snippet = snippet.or_else(|| Snippet::from_best_match(schema, units, &self.timeline.query.terms));

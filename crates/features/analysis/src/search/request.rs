@@ -83,15 +83,6 @@ pub enum SearchSortOrder {
     Relevance,
 }
 
-impl SearchSortOrder {
-    const fn to_scan_direction(self) -> ScanDirection {
-        match self {
-            Self::Oldest => ScanDirection::OldestFirst,
-            Self::Newest | Self::Title | Self::Relevance => ScanDirection::NewestFirst,
-        }
-    }
-}
-
 impl FromStr for SearchSortOrder {
     type Err = QueryError;
 
@@ -136,7 +127,11 @@ impl SearchRequest {
             reported,
             formats: parse_entries("formats", &self.formats, |name| parse_media_type(context, name))?,
             tlps: parse_entries("tlp", &self.tlp, parse_tlp)?,
-            direction: self.sort.to_scan_direction(),
+            direction: if self.sort == SearchSortOrder::Oldest {
+                ScanDirection::OldestFirst
+            } else {
+                ScanDirection::NewestFirst
+            },
             ..TimelineQuery::default()
         })
     }

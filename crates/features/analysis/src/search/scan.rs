@@ -22,7 +22,7 @@ use crate::error::{AnalysisError, QueryError};
 use crate::pasted::find_typed_values;
 use crate::reference::{ReferenceCatalogue, ReferenceStore};
 use crate::resolve::resolve_values;
-use crate::row::ObjectRow;
+use crate::row::{ObjectRow, find_schema};
 
 /// Maximum number of candidate objects examined to decide whether a prefix search would match.
 const SIMILAR_MAX: usize = 200;
@@ -95,7 +95,7 @@ impl<'s, 'a> ObjectScan<'s, 'a> {
             // Only an object that was opened for matching has a snippet.
             let (row, snippet) = match &opened {
                 Some(opened) => {
-                    let schema = self.context.access.formats().schema(&opened.view().share().media_type);
+                    let schema = find_schema(self.context, opened);
                     (
                         Some(ObjectRow::from_view(self.context, opened)),
                         Snippet::from_best_match(schema, opened.view().units(), &terms),

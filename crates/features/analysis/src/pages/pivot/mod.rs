@@ -2,12 +2,13 @@
 
 mod related;
 
+use std::collections::BTreeSet;
+
 use askama::Template;
 use axum::Router;
 use axum::extract::Path;
 use axum::routing::{get, post};
 use cresset_gateway::limits::pad_search_latency;
-use cresset_hub::error::ServiceError;
 use cresset_interop::topic::{Topic, TopicKind};
 use cresset_protocol::ids::{ObjectUuid, SECONDS_PER_DAY};
 use cresset_tasks::block_in_place;
@@ -187,13 +188,13 @@ async fn load_indicators(
 async fn download_layer(viewer: Viewer, Path(token): Path<String>, query: FormFields) -> PageResult {
     let started = Instant::now();
     let (viewer, Pivot::Topic(topic)) = decode_pivot(viewer, &token)? else { return Err(PageError::not_found()) };
-    let request = LayerRequest { topic, domain: Some(query.raw("domain").to_owned()).filter(|name| !name.is_empty()) };
+    let request = LayerRequest { topic, domain: query.optional_text("domain") };
     let context = viewer.context().clone();
     let found = viewer.read_for_output(select_output_target(Some(ResultExportFormat::Json)), move |reader| {
         build_attack_navigator_layer(&context, reader, &request).map_err(|error| match error {
             // Its message would name the topic.
             AnalysisError::Query(_) => PageError::not_found(),
-            error => ServiceError::from(error).into(),
+            error => error.into(),
         })
     });
     let found = found.await;
@@ -263,7 +264,7 @@ async fn load_profile(viewer: &Viewer, pivot: Pivot, limit: Option<usize>) -> Re
     }
     let profile = viewer.look_up(move |viewer, reader| {
         let reader = reader.with_red_if(viewer.has_private_links());
-        Ok(build_profile(viewer.context(), &reader, &request).map_err(ServiceError::from)?)
+        Ok(build_profile(viewer.context(), &reader, &request)?)
     });
     profile.await
 }
@@ -271,10 +272,6 @@ async fn load_profile(viewer: &Viewer, pivot: Pivot, limit: Option<usize>) -> Re
 impl ProfilePage {
     fn is_overview(&self) -> bool {
         self.tab == Tab::Overview
-    }
-
-    fn verdict_css_class(&self) -> &'static str {
-        self.profile.verdict.tone()
     }
 
     fn format_object_count(&self) -> String {
@@ -372,9 +369,7 @@ fn build_matrices(page: &Page, entity: &EntityProfile) -> Vec<TechniqueMatrix> {
     let mut techniques = Vec::from_iter(entity.iter_distinct_techniques());
     techniques.sort_by(|one, other| other.objects.cmp(&one.objects).then(one.id.cmp(&other.id)));
 
-    let mut domains = Vec::from_iter(techniques.iter().map(|technique| technique.domain.as_str()));
-    domains.sort_unstable();
-    domains.dedup();
+    let mut domains = Vec::from_iter(BTreeSet::from_iter(techniques.iter().map(|technique| technique.domain.as_str())));
     domains.sort_by_key(|domain| std::cmp::Reverse(techniques.iter().filter(|used| used.domain == *domain).count()));
 
     domains.into_iter().map(|domain| build_matrix(page, entity, &techniques, domain)).collect()

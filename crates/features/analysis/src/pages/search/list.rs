@@ -3,7 +3,7 @@
 //! Only the values are stored. Each view looks them up again, so it shows what the account may see now. No part of a log may be stored,
 //! so the first lines of its hits are kept in memory for a short time.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::io::{self, Read};
 use std::sync::Arc;
 
@@ -98,7 +98,7 @@ pub(super) fn build_export_response<T: Serialize>(
 ) -> Result<Response, PageError> {
     let (media_type, name, content) = match export {
         // The byte order mark tells spreadsheets that the text is in UTF-8.
-        ResultExportFormat::Csv => ("text/csv; charset=utf-8", "search.csv", format!("\u{feff}{}", to_csv(result))),
+        ResultExportFormat::Csv => (cresset_ui::CSV, "search.csv", format!("\u{feff}{}", to_csv(result))),
         ResultExportFormat::Json => {
             let json = serde_json::to_string_pretty(result).map_err(|error| PageError::internal(&error))?;
             ("application/json", "search.json", json)
@@ -315,10 +315,7 @@ impl ListPage<'_> {
 
     /// Says why a group is set apart.
     fn list_verdicts(&self, group: &ReportGroup<'_>) -> String {
-        let mut labels = Vec::from_iter(group.values.iter().map(|value| value.row.verdict.label()));
-        labels.sort_unstable();
-        labels.dedup();
-        labels.join(", ")
+        Vec::from_iter(BTreeSet::from_iter(group.values.iter().map(|value| value.row.verdict.label()))).join(", ")
     }
 }
 
@@ -484,7 +481,7 @@ async fn look_up_batch(viewer: &Viewer, request: LookupRequest, with_red: bool) 
     let context = viewer.context().clone();
     let table = viewer.read(move |reader| {
         let reader = reader.with_red_if(with_red);
-        Ok(look_up_values(&context, &reader, &request).map_err(cresset_hub::error::ServiceError::from)?)
+        Ok(look_up_values(&context, &reader, &request)?)
     });
     table.await.map_err(failed)
 }

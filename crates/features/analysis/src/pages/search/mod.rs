@@ -16,7 +16,6 @@ use axum::routing::{get, post};
 use axum::{Extension, Router};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::{Reader, TimelineQuery};
-use cresset_hub::error::ServiceError;
 use cresset_interop::short_name;
 use cresset_interop::topic::Topic;
 use cresset_protocol::ids::UnixSeconds;
@@ -181,16 +180,16 @@ impl TextSearchResults {
         request: &SearchRequest,
     ) -> Result<Self, AnalysisError> {
         let found = search(context, reader, request)?;
+        let mut results = Self { found, value: LookupTable::default(), topics: Vec::new(), name: None };
+
         let values = find_typed_values(&request.text);
-        let is_value = !values.is_empty();
-        let mut value = LookupTable::default();
-        if is_value {
-            value = look_up_values(context, reader, &LookupRequest { values, ..LookupRequest::default() })?;
+        if !values.is_empty() {
+            results.value = look_up_values(context, reader, &LookupRequest { values, ..LookupRequest::default() })?;
+            return Ok(results);
         }
-        let mut results = Self { found, value, topics: Vec::new(), name: None };
 
         // Exports and later pages, which have a cursor, need only the hits.
-        if is_value || request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
+        if request.text.is_empty() || request.export.is_some() || request.cursor.is_some() {
             return Ok(results);
         }
 
@@ -221,11 +220,9 @@ impl TextSearchPage {
             page: viewer.new_page(SEARCH, "Search"),
             form,
             is_cleared,
-            countries: prepend_any_option(sort_and_dedup_options(countries)),
-            sectors: prepend_any_option(sort_and_dedup_options(list_sector_options().into_iter())),
-            formats: prepend_any_option(sort_and_dedup_options(
-                formats.map(|name| (name.to_owned(), humanise_format_name(name))),
-            )),
+            countries: sort_options(countries),
+            sectors: sort_options(list_sector_options()),
+            formats: sort_options(formats.map(|name| (name.to_owned(), humanise_format_name(name)))),
             labels: prepend_any_option(labels.map(|tlp| (tlp.label().to_owned(), tlp.label().to_owned())).collect()),
             answer,
             closed: Vec::new(),
@@ -255,11 +252,11 @@ impl TextSearchPage {
     }
 }
 
-fn sort_and_dedup_options(options: impl Iterator<Item = (String, String)>) -> DropdownOptions {
+fn sort_options(options: impl IntoIterator<Item = (String, String)>) -> DropdownOptions {
     let mut options = Vec::from_iter(options);
     options.sort_by(|one, other| one.1.cmp(&other.1));
     options.dedup();
-    options
+    prepend_any_option(options)
 }
 
 fn prepend_any_option(mut options: DropdownOptions) -> DropdownOptions {
@@ -321,14 +318,13 @@ async fn save_search(viewer: Viewer, Form { fields, .. }: Form) -> PageResult {
         include_red: fields.has("red", "yes"),
     };
     let saved = SavedSearches::new(viewer.context());
-    viewer.read(move |reader| Ok(saved.save(reader, &request).map_err(ServiceError::from)?)).await?;
+    viewer.read(move |reader| Ok(saved.save(reader, &request)?)).await?;
     redirect_to(INBOX)
 }
 
 async fn mark_hits_read(viewer: Viewer, Path(id): Path<String>, Form { fields, .. }: Form) -> PageResult {
     let saved = SavedSearches::new(viewer.context());
-    let marking = viewer
-        .read(move |reader| Ok(saved.mark_read(reader, &id, fields.text("up_to")).map_err(ServiceError::from)?));
+    let marking = viewer.read(move |reader| Ok(saved.mark_read(reader, &id, fields.text("up_to"))?));
     marking.await?.ok_or_else(PageError::not_found)?;
     redirect_to("/inbox")
 }
