@@ -147,6 +147,18 @@ impl SavedSearches {
             .collect()
     }
 
+    /// How many of the account's searches have new hits. TLP:RED is left out, because each hit would be logged as a read.
+    pub fn count_with_new_hits(&self, reader: &Reader<'_>) -> Result<usize, StoreError> {
+        let reader = reader.for_internal_use();
+        let mut count = 0;
+        for stored in self.load_all(&reader.principal().account)? {
+            // A search that fails shows its error in the list.
+            let hits = self.find_unread_hits(&reader, &StoredSearch { include_red: false, ..stored }, None, 1);
+            count += hits.map_or(0, |hits| hits.len());
+        }
+        Ok(count)
+    }
+
     /// Saves a search for the reader's account, so that an analyst can later see which hits have arrived since.
     /// Whatever it finds at this moment does not count as new. If the account has already saved the same
     /// conditions, that search is returned.

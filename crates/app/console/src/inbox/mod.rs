@@ -6,7 +6,7 @@ mod tests;
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use askama::Template;
 use axum::extract::{Request, State};
@@ -18,6 +18,7 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use cresset_alerts::{AlertService, Severity};
 use cresset_analysis::pages::SavedSearchCards;
+use cresset_analysis::saved::SavedSearches;
 use cresset_control::inbox::types::{InboxEntry, InboxGroup, Selection, WorkCount};
 use cresset_control::inbox::{WaitingRoom, WorkQueue};
 use cresset_gateway::work::{WorkItem, WorkKind, WorkState};
@@ -37,6 +38,8 @@ const GROUP_ITEMS_MAX: usize = 5;
 
 /// How often a stream checks its session and the count. An alert wakes it at once.
 const CHECK_PERIOD: Duration = Duration::from_secs(3);
+/// How often a stream runs the viewer's saved searches, which costs more than the count.
+const SEARCH_PERIOD: Duration = Duration::from_secs(60);
 /// Debounce delay, so that a burst of acknowledgements causes only one recount.
 const GATHER_PAUSE: Duration = Duration::from_millis(25);
 const RETRY: Duration = Duration::from_secs(2);
@@ -263,6 +266,9 @@ struct CountWatcher {
     viewer: Viewer,
     alert_changes: watch::Receiver<()>,
     last_sent: Option<WorkCount>,
+    /// How many saved searches had new hits when they last ran.
+    searches_with_hits: usize,
+    searched_at: Option<Instant>,
 }
 
 async fn stream_counts(
@@ -271,7 +277,8 @@ async fn stream_counts(
 ) -> impl IntoResponse {
     let mut alert_changes = alerts.subscribe();
     alert_changes.mark_changed();
-    let watcher = CountWatcher { queue, viewer, alert_changes, last_sent: None };
+    let watcher =
+        CountWatcher { queue, viewer, alert_changes, last_sent: None, searches_with_hits: 0, searched_at: None };
     let events = futures::stream::unfold((watcher, closing), |(mut watcher, closing)| async move {
         let count = closing.run_until_cancelled(watcher.wait_for_changed_count()).await??;
         let event = Event::default().event("alerts").retry(RETRY).json_data(CountEvent::from(count)).ok()?;
@@ -291,15 +298,26 @@ impl CountWatcher {
 
             // The stream ends with the session.
             self.viewer = self.viewer.reload().await.ok()??;
-            let count = block_in_place(|| {
-                self.queue.read_as(self.viewer.account.principal(), |reader| self.queue.count(reader))
-            })
-            .ok()?;
+            let count = block_in_place(|| self.count())?;
             if self.last_sent.replace(count) != Some(count) {
                 return Some(count);
             }
             tokio::time::sleep(GATHER_PAUSE).await;
         }
+    }
+
+    /// Counts the viewer's work. A saved search with new hits counts as one item.
+    fn count(&mut self) -> Option<WorkCount> {
+        self.queue.read_as(self.viewer.account.principal(), |reader| {
+            if self.searched_at.is_none_or(|time| time.elapsed() >= SEARCH_PERIOD) {
+                // A failure here must not hide the count of alerts.
+                let saved = SavedSearches::new(self.viewer.context());
+                self.searches_with_hits = saved.count_with_new_hits(reader).unwrap_or_default();
+                self.searched_at = Some(Instant::now());
+            }
+            let work = self.queue.count(reader).ok()?;
+            Some(WorkCount { open: work.open + self.searches_with_hits, ..work })
+        })
     }
 }
 

@@ -312,12 +312,14 @@ async fn a_person_who_only_reads_watches_an_actor_and_gets_its_new_reports() {
     hub.publish(MISP_MEDIA_TYPE, event.to_string()).await;
     let html = browser.get("/inbox").await.text();
     assert!(html.contains("Second wave") && !html.contains("<b>Second") && !html.contains("Nothing is waiting"));
+    assert_eq!(count(&browser).await, 1);
 
     let after = |start: &str| html.split(start).nth(1).unwrap().split('"').next().unwrap();
     let read = format!("/search/saved/{}", after(r#"action="/search/saved/"#));
     browser.post(&read, &[("up_to", after(r#"name="up_to" value=""#))]).await;
     let emptied = browser.get("/inbox").await.text();
     assert!(!emptied.contains("Second wave") && emptied.contains("actor:Velvet Heron"));
+    assert_eq!(count(&browser).await, 0);
     browser.post(&read.replace("/read", "/delete"), &[]).await;
     assert!(!browser.get("/inbox").await.text().contains("Velvet Heron"));
 }
