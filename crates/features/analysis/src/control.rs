@@ -2,7 +2,7 @@
 
 use axum::Router;
 use cresset_api::reading::{AccountScopedRequest, read_as_account};
-use cresset_api::{Operation, Routes};
+use cresset_api::{ApiError, Operation, Routes};
 use cresset_gateway::GatewayContext;
 use cresset_hub::access::OutputTarget;
 use cresset_hub::error::ServiceError;
@@ -63,16 +63,8 @@ pub(crate) const REPORT_SIGHTINGS: Operation<SightingRequest, SightingResponse> 
 
 pub(crate) fn routes(context: GatewayContext) -> Router {
     Routes::new(context)
-        .awaiting(SEARCH_OBJECTS, |context, _, scoped| {
-            let output = select_output_target(scoped.request.export);
-            read_as_account(context, scoped, output, |context, reader, request| Ok(search(context, reader, &request)?))
-        })
-        .awaiting(LOOK_UP_VALUES, |context, _, scoped| {
-            let output = select_output_target(scoped.request.export);
-            read_as_account(context, scoped, output, |context, reader, request| {
-                Ok(look_up_values(context, reader, &request)?)
-            })
-        })
+        .awaiting(SEARCH_OBJECTS, |context, _, scoped| search_objects(context, scoped))
+        .awaiting(LOOK_UP_VALUES, |context, _, scoped| look_up(context, scoped))
         .awaiting(RELATED, |context, _, scoped| {
             read_as_account(context, scoped, OutputTarget::INTERACTIVE, |context, reader, request| {
                 let hint = "`cresset list` shows the objects; TLP:RED opens only in the console";
@@ -98,6 +90,23 @@ pub(crate) fn routes(context: GatewayContext) -> Router {
             })
         })
         .finish()
+}
+
+async fn search_objects(
+    context: GatewayContext,
+    scoped: AccountScopedRequest<SearchRequest>,
+) -> Result<SearchPage, ApiError> {
+    let output = select_output_target(scoped.request.export);
+    read_as_account(context, scoped, output, |context, reader, request| Ok(search(context, reader, &request)?)).await
+}
+
+async fn look_up(
+    context: GatewayContext,
+    scoped: AccountScopedRequest<LookupRequest>,
+) -> Result<LookupTable, ApiError> {
+    let output = select_output_target(scoped.request.export);
+    read_as_account(context, scoped, output, |context, reader, request| Ok(look_up_values(context, reader, &request)?))
+        .await
 }
 
 #[cfg(test)]

@@ -379,7 +379,7 @@ impl<'c> Cooccurrences<'c> {
                 // A CVE is counted as a topic.
                 let is_other =
                     |value: &Observable| !matches!(value, Observable::Vulnerability(_)) && !subject.equals_value(value);
-                contents.values.extend(stated_values(schema, &unit).into_iter().filter(is_other));
+                contents.values.extend(stated_values(schema, &unit).filter(is_other));
             }
 
             // Collect the topics, and remember the names that this object uses for them.
