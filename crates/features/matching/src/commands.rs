@@ -115,7 +115,14 @@ pub fn run(client: &ControlClient, command: &MatchCommand, output: Output) -> Co
 /// them. `id` identifies such a query.
 fn send_request_and_print(client: &ControlClient, command: &MatchCommand, output: Output) -> CommandResult {
     match command {
-        MatchCommand::Ask(arguments) => submit_query_and_print_results(client, arguments, output),
+        MatchCommand::Ask(AskArguments { values, file, reason, to, wait }) => {
+            let mut form =
+                MatchQueryForm { values: values.clone(), reason: reason.clone().unwrap_or_default(), to: to.clone() };
+            if let Some(file) = file {
+                form.values.extend(read_values(file)?);
+            }
+            Ok(print_results(&client.call(control::ASK.with_parameter("wait_s", wait), &form)?, output))
+        }
 
         // The hub waits up to `wait` seconds for outstanding answers.
         MatchCommand::Show { id, wait } => {
@@ -143,18 +150,6 @@ fn send_request_and_print(client: &ControlClient, command: &MatchCommand, output
         // Rebuild the offer, the keyed hashes of our own values that others match against.
         MatchCommand::Refresh => output.print_success(&client.call(control::REFRESH_OFFER, &())?, format_own_offer),
     }
-}
-
-fn submit_query_and_print_results(client: &ControlClient, arguments: &AskArguments, output: Output) -> CommandResult {
-    let AskArguments { values, file, reason, to, wait } = arguments;
-    let mut form =
-        MatchQueryForm { values: values.clone(), reason: reason.clone().unwrap_or_default(), to: to.clone() };
-    if let Some(file) = file {
-        form.values.extend(read_values(file)?);
-    }
-
-    let query = client.call(control::ASK.with_parameter("wait_s", wait), &form)?;
-    Ok(print_results(&query, output))
 }
 
 /// Reads and validates a file's lines. Validating here makes line numbers in errors refer to the file.

@@ -53,7 +53,7 @@ pub(crate) fn collect_warning_entries(
         let Some((opened, alert)) = open_warning_of_period(opener, &entry.id, period)? else { continue };
 
         // Find which of the organisations that this hub serves the alert concerns.
-        let concerned = find_concerned_by_warning(entries, &opened.citation.uuid, &alert)?;
+        let concerned = find_concerned_by_entry(entries, &opened.citation.uuid, &list_related_ids(&alert))?;
 
         // Beyond the limit a warning is only counted, unless the analyst has pinned, dropped or commented on it. It still raises the
         // report's label.
@@ -354,15 +354,6 @@ fn find_concerned_by_object(
     id: &ObjectUuid,
 ) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
     find_concerned_by_entry(entries, &id.hyphenated(), std::slice::from_ref(id))
-}
-
-/// The organisations that the related objects of the warning `id` concern, whenever those were reported.
-fn find_concerned_by_warning(
-    entries: &mut EntryCollector<'_>,
-    id: &str,
-    alert: &Alert,
-) -> Result<BTreeSet<ObjectUuid>, ServiceError> {
-    find_concerned_by_entry(entries, id, &list_related_ids(alert))
 }
 
 /// Compares the objects behind an entry. Those that match raise the report's labels, unless the entry is dropped.

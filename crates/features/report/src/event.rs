@@ -79,7 +79,10 @@ impl Report {
         let mut out = format!("# {}\n", self.title());
         self.write_first_page(&mut out);
         self.write_warnings_pins_and_bursts(&mut out);
-        self.write_correlations(&mut out);
+        self.write_campaigns(&mut out);
+        self.write_cross_country_values(&mut out);
+        self.write_vulnerabilities(&mut out);
+        self.write_newly_exploited(&mut out);
         self.write_counts_and_withdrawals(&mut out);
 
         let mut notes = vec!["This report draws only on objects that every hub was given.".to_owned()];
@@ -141,14 +144,6 @@ impl Report {
 
         let bursts = self.bursts.found.iter().map(|burst| self.format_burst(burst));
         write_list(out, "Bursts", bursts.collect(), &self.bursts.explain_empty_result());
-    }
-
-    /// Writes the campaigns, common values and exploited vulnerabilities.
-    fn write_correlations(&self, out: &mut String) {
-        self.write_campaigns(out);
-        self.write_cross_country_values(out);
-        self.write_vulnerabilities(out);
-        self.write_newly_exploited(out);
     }
 
     /// Writes the campaigns that several countries report.

@@ -63,10 +63,13 @@ pub(super) async fn list_advisories(
     let feeds = find_feeds(&source.distributions);
     let has_feeds = !feeds.is_empty();
     let lists = if has_feeds { feeds } else { find_directories(&source.distributions) };
-    check_list_count(&lists)?;
+    if lists.is_empty() || lists.len() > LISTS_MAX {
+        return Err(Invalid(format!("the provider's metadata must list 1 to {LISTS_MAX} feeds or directories")));
+    }
 
     // An advisory may be on several lists, so merge them.
-    let mut listing = MergedListing::new(since.and_then(compute_utc_day_start));
+    let since = since.and_then(|day| day.to_zoned_datetime(TimeZone::UTC).ok());
+    let mut listing = MergedListing::new(since.map(|start| start.timestamp()));
     let mut inventory = Inventory::default();
     for list in lists {
         let faults_before = report.faults;
@@ -90,23 +93,14 @@ pub(super) async fn list_advisories(
                 inventory.complete_lists.insert(list.url.clone());
             }
         }
-        listing.add_files_or_record_error(&list, result, report)?;
+        match result {
+            Ok(files) => listing.add_files(files)?,
+            Err(error) if error.is_throttled() => return Err(error),
+            Err(error) => listing.record_error(&list, error, report),
+        }
     }
 
     Ok((listing.into_sorted_files()?, inventory))
-}
-
-/// Refuses a provider that has no lists of advisories, or too many.
-fn check_list_count(lists: &[AdvisoryList]) -> Result<()> {
-    if lists.is_empty() || lists.len() > LISTS_MAX {
-        return Err(Invalid(format!("the provider's metadata must list 1 to {LISTS_MAX} feeds or directories")));
-    }
-    Ok(())
-}
-
-/// Returns the time at which `day` begins in UTC.
-fn compute_utc_day_start(day: Date) -> Option<Timestamp> {
-    day.to_zoned_datetime(TimeZone::UTC).ok().map(|start| start.timestamp())
 }
 
 /// Returns whether reading a list may have missed advisories that take their label from it.
@@ -216,21 +210,6 @@ impl MergedListing {
         }
         files.sort_by_cached_key(|file| std::cmp::Reverse(file.updated_at()));
         Ok(files)
-    }
-
-    /// Adds the files of a list, or records why it is unreadable. Fails if the provider throttles requests.
-    fn add_files_or_record_error(
-        &mut self,
-        list: &AdvisoryList,
-        result: Result<Vec<ListedAdvisory>>,
-        report: &mut FetchSummary,
-    ) -> Result<()> {
-        match result {
-            Ok(files) => self.add_files(files)?,
-            Err(error) if error.is_throttled() => return Err(error),
-            Err(error) => self.record_error(list, error, report),
-        }
-        Ok(())
     }
 }
 

@@ -32,21 +32,20 @@ impl FetchSummary {
 
     /// Records an advisory that could not be imported.
     pub(super) fn record_failure(&mut self, url: &Url, reason: &str) {
-        let url = self.redactor.redact(url.as_str());
-        let reason = self.redactor.redact(reason);
-        self.failed += 1;
-        if self.record_fault_and_decide_logging(&format!("{url}: {reason}")) {
-            tracing::warn!(provider = self.provider, %url, reason, "an advisory was not imported");
-        }
+        self.record_not_imported(url, reason, &self.redactor.redact(reason));
     }
 
     /// Records an advisory that the hub refused. The reason stays out of the status because it may quote the
     /// advisory.
     pub(super) fn record_refusal(&mut self, url: &Url, reason: &str) {
+        self.record_not_imported(url, reason, "the hub does not accept it");
+    }
+
+    fn record_not_imported(&mut self, url: &Url, reason: &str, in_status: &str) {
         let url = self.redactor.redact(url.as_str());
         let reason = self.redactor.redact(reason);
         self.failed += 1;
-        if self.record_fault_and_decide_logging(&format!("{url}: the hub does not accept it")) {
+        if self.record_fault_and_decide_logging(&format!("{url}: {in_status}")) {
             tracing::warn!(provider = self.provider, %url, reason, "an advisory was not imported");
         }
     }
