@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use super::{Label, lowercase_and_remove_whitespace};
+use super::{Label, lowercase_and_remove_whitespace, unrestricted_handling_rules};
 use crate::values::error::Loss;
 use crate::values::warning::Warning;
 
@@ -67,16 +67,11 @@ impl StatedHandling {
     /// restrictions of both apply. Each property takes the stricter value: TLP:GREEN and TLP:AMBER give TLP:AMBER.
     pub(crate) fn merge(&self, other: &Self) -> Self {
         // Only groups that both sides allow remain. `None` means no limit.
-        let groups = match (&self.groups, &other.groups) {
-            (Some(one), Some(other)) => Some(one & other),
-            (one, other) => one.clone().or_else(|| other.clone()),
-        };
+        let groups = self.groups.iter().chain(&other.groups).cloned().reduce(|one, other| &one & &other);
 
         // Conditions of use, such as an embargo, apply if either side states them.
-        let conditions = match (&self.conditions, &other.conditions) {
-            (Some(one), Some(other)) => Some(one.merge(other)),
-            (one, other) => one.clone().or_else(|| other.clone()),
-        };
+        let conditions =
+            self.conditions.iter().chain(&other.conditions).cloned().reduce(|one, other| one.merge(&other));
 
         // Stricter values sort higher, and any stated value above `None`.
         let mut merged = Self {
@@ -176,7 +171,13 @@ impl<'r> LabelCollector<'r> {
             Label::Tlp(tlp) => self.merge_handling(&StatedHandling { tlp: Some(tlp), ..StatedHandling::default() }),
 
             // A level that is only mentioned sets a minimum, but does not count as the element's label.
-            Label::AtLeast(floor) => self.raise_minimum_tlp(floor, written),
+            Label::AtLeast(floor) => {
+                self.stated.floor = self.stated.floor.max(Some(floor));
+                if floor >= Tlp::Amber {
+                    let place = self.place.to_owned();
+                    self.warn(Warning::ColourInTag { label: escape_for_display(written), place, floor });
+                }
+            }
             Label::NoSync => self.merge_handling(&StatedHandling::default().limit_to_own_organisation()),
             Label::Pap(pap) => self.merge_handling(&StatedHandling { pap: Some(pap), ..StatedHandling::default() }),
 
@@ -187,7 +188,7 @@ impl<'r> LabelCollector<'r> {
                 self.warn(Warning::UnknownPap { label: escape_for_display(written), place: self.place.to_owned() });
             }
             Label::Held(reason) => {
-                self.merge_handling(&StatedHandling { held: Some(reason), ..StatedHandling::default() });
+                self.stated.held = self.stated.held.max(Some(reason));
                 let place = self.place.to_owned();
                 self.warn(match written {
                     HELD => Warning::HeldText { place },
@@ -195,12 +196,8 @@ impl<'r> LabelCollector<'r> {
                 });
             }
             Label::Classified(scheme) => {
-                let held = Some(HeldReason::Classified);
-                self.merge_handling(&StatedHandling {
-                    held,
-                    classifications: [scheme].into(),
-                    ..StatedHandling::default()
-                });
+                self.stated.held = self.stated.held.max(Some(HeldReason::Classified));
+                self.stated.classifications.insert(scheme);
             }
 
             // Under the Chatham House Rule, the information may be used but its source not named.
@@ -213,24 +210,16 @@ impl<'r> LabelCollector<'r> {
         }
     }
 
-    /// Raises the lowest TLP that the element can get, with a warning from TLP:AMBER upwards.
-    fn raise_minimum_tlp(&mut self, floor: Tlp, written: &str) {
-        self.stated.floor = self.stated.floor.max(Some(floor));
-        if floor >= Tlp::Amber {
-            self.warn(Warning::ColourInTag { label: escape_for_display(written), place: self.place.to_owned(), floor });
-        }
-    }
-
+    /// A mistyped embargo must not cause an early release, so an invalid condition holds the element.
     fn add_condition(&mut self, tag: &str) {
-        match UsageCondition::from_tag(tag) {
-            UsageCondition::None => {}
-            // Once a limit is exceeded the document will be rejected, so stop accumulating.
-            UsageCondition::Stated(_)
-                if self.stated.conditions.as_ref().is_some_and(|all| all.check_limits().is_err()) => {}
-            UsageCondition::Stated(marking) => {
-                self.merge_handling(&StatedHandling { conditions: Some(marking), ..StatedHandling::default() })
-            }
-            UsageCondition::Invalid => self.add_label(Label::Held(HeldReason::UnknownLabel), tag),
+        let Some((predicate, value)) = split_condition_tag(tag) else { return };
+        let Some(marking) = parse_condition(&predicate, &value) else {
+            return self.add_label(Label::Held(HeldReason::UnknownLabel), tag);
+        };
+
+        // Once a limit is exceeded the document will be rejected, so stop accumulating.
+        if self.stated.conditions.as_ref().is_none_or(|all| all.check_limits().is_ok()) {
+            self.merge_handling(&StatedHandling { conditions: Some(marking), ..StatedHandling::default() });
         }
     }
 
@@ -305,9 +294,13 @@ pub(crate) fn escape_for_display(text: &str) -> String {
 pub(crate) fn add_iep_term(reading: &mut LabelCollector<'_>, field: &str, value: &str) {
     let label = match (field, value) {
         ("tlp", colour) => Label::from_colour(colour),
-        ("permitted_actions", actions) => {
-            pap_from_permitted_actions(actions).map_or(Label::Held(HeldReason::UnknownLabel), Label::Pap)
+        // `none` and `contact-for-instruction` are stricter than any PAP level, so RED is the closest.
+        ("permitted_actions", "none" | "contact-for-instruction" | "internally-visible-actions") => {
+            Label::Pap(Pap::Red)
         }
+        ("permitted_actions", "externally-visible-indirect-actions") => Label::Pap(Pap::Amber),
+        ("permitted_actions", "externally-visible-direct-actions") => Label::Pap(Pap::Green),
+        ("permitted_actions", _) => Label::Held(HeldReason::UnknownLabel),
         ("attribution" | "provider_attribution", "must-not") => Label::ChathamHouse,
         ("attribution" | "provider_attribution", "must") => return reading.add_label_or_terms("name the provider"),
         ("affected_party_notifications", "must-not") => {
@@ -329,49 +322,26 @@ const NAMESPACE: &str = "cresset";
 const ALIASES: [(&str, &str, &str); 2] =
     [("coordinated-disclosure", "purpose", "coordinated-disclosure"), ("internal-use", "licence", "internal-use")];
 
-#[derive(Debug, PartialEq, Eq)]
-enum UsageCondition {
-    /// The tag is not a condition.
-    None,
-    /// A marking that has this condition and no other limit, to be merged into the element's.
-    Stated(Marking),
-    /// The tag is in the namespace, but its predicate or value is invalid. A mistyped embargo must not cause an early release.
-    Invalid,
-}
-
-impl UsageCondition {
-    /// Reads a tag such as `cresset:not-before="2027-01-15"`. Letter case, quotes and surrounding spaces do not matter.
-    fn from_tag(tag: &str) -> Self {
-        if let Some((_, predicate, value)) = ALIASES.iter().find(|(alias, ..)| alias.eq_ignore_ascii_case(tag.trim())) {
-            return Self::from_predicate(predicate, value);
-        }
-        let Some((_, rest)) = tag.split_once(':').filter(|(name, _)| name.trim().eq_ignore_ascii_case(NAMESPACE))
-        else {
-            return Self::None;
-        };
-        if IdentifierRole::of_tag(&lowercase_and_remove_whitespace(tag)).is_some() {
-            return Self::None;
-        }
-        let (predicate, value) = rest.split_once('=').unwrap_or((rest, ""));
-        Self::from_predicate(
-            &predicate.trim().to_ascii_lowercase(),
-            &value.trim().trim_matches('"').trim().to_lowercase(),
-        )
+/// The predicate and value of a condition of use, such as `cresset:not-before="2027-01-15"`. Letter case, quotes and
+/// surrounding spaces do not matter.
+fn split_condition_tag(tag: &str) -> Option<(String, String)> {
+    if let Some((_, predicate, value)) = ALIASES.into_iter().find(|(alias, ..)| alias.eq_ignore_ascii_case(tag.trim()))
+    {
+        return Some((predicate.to_owned(), value.to_owned()));
     }
 
-    fn from_predicate(predicate: &str, value: &str) -> Self {
+    let (_, rest) = tag.split_once(':').filter(|(name, _)| name.trim().eq_ignore_ascii_case(NAMESPACE))?;
+    let (predicate, value) = rest.split_once('=').unwrap_or((rest, ""));
+    let predicate = predicate.trim().to_ascii_lowercase();
+    let value = value.trim().trim_matches('"').trim().to_lowercase();
+    let is_condition = match predicate.as_str() {
         // These tags apply to the whole object, and are handled by the detectors.
-        if predicate == "information" && matches!(value, "telemetry" | "victim-notification") {
-            return Self::None;
-        }
+        "information" => !matches!(value.as_str(), "telemetry" | "victim-notification"),
         // The publishing hub turns a retention class into a destroy-by time, and refuses one that it does not know.
-        if predicate == "retention" && parse_usage_term(value).is_some() {
-            return Self::None;
-        }
-        parse_condition(predicate, value)
-            .and_then(|handling| Marking::stated(handling).ok())
-            .map_or(Self::Invalid, Self::Stated)
-    }
+        "retention" => parse_usage_term(&value).is_none(),
+        _ => IdentifierRole::of_tag(&lowercase_and_remove_whitespace(tag)).is_none(),
+    };
+    is_condition.then_some((predicate, value))
 }
 
 /// The tags that state a marking's purposes, lawful bases, licences and dates. Limits of recipients are written as a stricter TLP.
@@ -390,8 +360,9 @@ pub(crate) fn format_condition_tags(marking: &Marking) -> Vec<String> {
     tags
 }
 
-fn parse_condition(predicate: &str, value: &str) -> Option<HandlingRules> {
-    let mut handling = HandlingRules { pap: Pap::Clear, ..HandlingRules::new(Tlp::Clear) };
+/// A marking that has this condition and no other limit.
+fn parse_condition(predicate: &str, value: &str) -> Option<Marking> {
+    let mut handling = unrestricted_handling_rules();
     match predicate {
         "purpose" => handling.purposes = parse_usage_term(value)?,
         "lawful-basis" => handling.lawful_bases = parse_usage_term(value)?,
@@ -404,7 +375,7 @@ fn parse_condition(predicate: &str, value: &str) -> Option<HandlingRules> {
         "not-releasable-to-hubs" => handling.not_releasable_to_hubs = parse_list(value, parse_hub_id)?,
         _ => return None,
     }
-    Some(handling)
+    Marking::stated(handling).ok()
 }
 
 fn parse_usage_term(value: &str) -> Option<BTreeSet<String>> {
@@ -447,17 +418,6 @@ pub(crate) const LIMITS: [&str; 7] = [
     "unmodified_resale",
     "encrypt_in_transit",
 ];
-
-/// Maps IEP's permitted actions to a PAP level.
-fn pap_from_permitted_actions(actions: &str) -> Option<Pap> {
-    match actions {
-        // `none` and `contact-for-instruction` are stricter than any PAP level, so RED is the closest.
-        "none" | "contact-for-instruction" | "internally-visible-actions" => Some(Pap::Red),
-        "externally-visible-indirect-actions" => Some(Pap::Amber),
-        "externally-visible-direct-actions" => Some(Pap::Green),
-        _ => None,
-    }
-}
 
 /// A marking as labels of a target format, and what that format cannot express.
 #[derive(Clone, Debug, PartialEq, Eq)]
