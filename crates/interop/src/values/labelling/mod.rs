@@ -119,8 +119,8 @@ impl<'t> Label<'t> {
         }
 
         // Take the strictest level named. A `tlp:` with nothing readable after it holds the element for review.
-        if let Some(level) = Self::derive_labels_from_strictest_colour(&words, &joined) {
-            labels.extend(level);
+        if let Some(colour) = Self::find_strictest_colour(&words, &joined) {
+            labels.extend(parse_tlp_colour(colour).map(Self::AtLeast));
         } else if labels.is_empty() && words.iter().any(|word| word == "tlp") && has_tlp_assignment(text) {
             labels.push(Self::Held(HeldReason::UnknownLabel));
         }
@@ -150,16 +150,12 @@ impl<'t> Label<'t> {
     /// Finds PAP:RED, or else PAP:AMBER, among folded `words`. The other levels are below the default.
     fn find_restrictive_pap(words: &[String], joined: &str) -> Option<Pap> {
         let has_word = |word: &str| words.iter().any(|known| known == word);
-        for (name, level) in [("papred", Pap::Red), ("papamber", Pap::Amber)] {
-            if has_word(name) || (has_word("pap") && joined.contains(name)) {
-                return Some(level);
-            }
-        }
-        None
+        let is_named = |name: &str| has_word(name) || (has_word("pap") && joined.contains(name));
+        is_named("papred").then_some(Pap::Red).or(is_named("papamber").then_some(Pap::Amber))
     }
 
-    /// Returns the labels that the strictest colour among folded `words` implies, or `None` if they name no colour.
-    fn derive_labels_from_strictest_colour(words: &[String], joined: &str) -> Option<Vec<Self>> {
+    /// The strictest TLP colour that folded `words` name.
+    fn find_strictest_colour(words: &[String], joined: &str) -> Option<&'static str> {
         let has_word = |word: &str| words.iter().any(|known| known == word);
 
         // A colour counts directly after `tlp`, or anywhere in a text that is about TLP.
@@ -170,10 +166,9 @@ impl<'t> Label<'t> {
         };
 
         if is_about_tlp && joined.contains("amberstrict") && !names_colour("red") {
-            return Some(vec![Self::AtLeast(Tlp::AmberStrict)]);
+            return Some("amber+strict");
         }
-        let colour = COLOURS.into_iter().find(|colour| names_colour(colour))?;
-        Some(Vec::from_iter(parse_tlp_colour(colour).map(Self::AtLeast)))
+        COLOURS.into_iter().find(|colour| names_colour(colour))
     }
 
     /// Classifies a tag that is not a well-formed TLP, PAP or IEP label. One that resembles a label, such as
