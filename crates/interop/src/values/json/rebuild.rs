@@ -218,64 +218,49 @@ pub fn each_member(
 
     // A copy with withheld parts is sorted by handling rules, so the units of one member can be far apart. Find the
     // last of each first, to know when a member is complete.
-    let last_units = find_last_unit_per_member(units, &list)?;
+    let mut last_units = HashMap::new();
+    for (number, unit) in units.iter().enumerate() {
+        if let Some(step) = find_member_step(&unit, &list)? {
+            last_units.insert(step.clone(), number);
+        }
+    }
 
-    let mut assembler = MemberAssembler { depth: list.len() + 1, unfinished: HashMap::new() };
+    let depth = list.len() + 1;
+    let mut unfinished = HashMap::new();
     for (number, unit) in units.iter().enumerate() {
         // `step` identifies the member that this unit belongs to. Units outside the array are skipped.
         let Some(step) = find_member_step(&unit, &list)? else { continue };
         let is_last = last_units.get(step) == Some(&number);
 
-        if let Some(member) = assembler.add_unit(&unit, step, is_last)? {
+        // Fast path: most members are one unit, which can be written without building a tree.
+        let begun = unfinished.remove(step);
+        if is_last
+            && begun.is_none()
+            && let Some(member) = serialise_unit(&unit, step, depth)
+        {
             visit(member)?;
+            continue;
+        }
+
+        let mut member = begun.unwrap_or_else(|| PartialMember::new(unit.marking.clone()));
+        member.add_unit(&unit, depth)?;
+        if is_last {
+            visit(member.finish(step.clone()))?;
+        } else {
+            unfinished.insert(step.clone(), member);
         }
     }
     Ok(())
 }
 
-/// Collects the units of an array's members until each member is complete.
-struct MemberAssembler {
-    /// The number of path steps that lead to a member.
-    depth: usize,
-    unfinished: HashMap<PathStep, PartialMember>,
-}
-
-impl MemberAssembler {
-    /// Adds a unit to the member at `step`, and returns that member if the unit is its last.
-    fn add_unit(&mut self, unit: &Unit, step: &PathStep, is_last: bool) -> Result<Option<RebuiltMember>, RebuildError> {
-        // Fast path: most members are one unit, which can be written without building a tree.
-        let is_only_unit = is_last && !self.unfinished.contains_key(step);
-        if is_only_unit && let Some(member) = serialise_unit(unit, step, self.depth) {
-            return Ok(Some(member));
-        }
-
-        let mut member = self.unfinished.remove(step).unwrap_or_else(|| PartialMember::new(unit.marking.clone()));
-        member.add_unit(unit, self.depth)?;
-        if is_last {
-            return Ok(Some(member.finish(step.clone())));
-        }
-        self.unfinished.insert(step.clone(), member);
-        Ok(None)
-    }
-}
-
-/// Finds the number of the last unit of each member of the array at `list`.
-fn find_last_unit_per_member(units: &Units, list: &[PathStep]) -> Result<HashMap<PathStep, usize>, RebuildError> {
-    let mut last_units = HashMap::new();
-    for (number, unit) in units.iter().enumerate() {
-        if let Some(step) = find_member_step(&unit, list)? {
-            last_units.insert(step.clone(), number);
-        }
-    }
-    Ok(last_units)
-}
-
-/// Writes a member straight from its only unit, if that has just original fields in document order.
+/// Writes a member straight from its only unit, if that has just original fields in document order. The output is
+/// that of [`DocumentBuilder`].
 fn serialise_unit(unit: &Unit, step: &PathStep, depth: usize) -> Option<RebuiltMember> {
     if unit.attributes.iter().any(is_derived) {
         return None;
     }
-    let json = serialise_fields(&unit.attributes, depth)?;
+    let mut json = String::with_capacity(unit.attributes.iter().map(|field| field.value.len() + 16).sum());
+    write_value(&unit.attributes, depth, &mut json)?;
     Some(RebuiltMember { step: step.clone(), json, marking: unit.marking.clone(), generalised: Vec::new() })
 }
 
@@ -305,8 +290,7 @@ impl PartialMember {
     }
 
     fn finish(self, step: PathStep) -> RebuiltMember {
-        let text = self.document.finish().and_then(|bytes| String::from_utf8(bytes).ok());
-        let json = text.unwrap_or_else(|| "{}".to_owned());
+        let json = String::from_utf8_lossy_owned(self.document.finish_or_empty());
         RebuiltMember { step, json, marking: self.marking, generalised: self.generalised }
     }
 }
@@ -351,13 +335,6 @@ fn find_member_step<'u>(unit: &'u Unit, list: &[PathStep]) -> Result<Option<&'u 
 /// Maximum number of members per container, because the duplicate check is quadratic.
 const MEMBERS_MAX: usize = 64;
 
-/// Serialises `fields`, skipping the first `depth` steps of their paths. This is a fast path with the same output as
-/// [`DocumentBuilder`](super::DocumentBuilder), and returns `None` for unusual input.
-fn serialise_fields(fields: &[Attribute], depth: usize) -> Option<String> {
-    let mut out = String::with_capacity(fields.iter().map(|field| field.value.len() + 16).sum());
-    write_value(fields, depth, &mut out).map(|()| out)
-}
-
 /// Writes `fields`, which are pairs of path and value, straight to JSON text without building a tree: `a/x = 1` and
 /// `a/y = 2` give `{"a":{"x":1,"y":2}}`. Their paths agree in the first `depth` steps. Returns `None` for input
 /// that this shortcut cannot handle, such as fields out of document order; `out` is then incomplete.
@@ -366,7 +343,7 @@ fn write_value(fields: &[Attribute], depth: usize, out: &mut String) -> Option<(
 
     // If the path ends here, the field is the value itself.
     let Some(first_step) = first.path.get(depth) else {
-        return write_scalar(fields, out);
+        return (fields.len() == 1 && is_single_json_scalar(&first.value)).then(|| out.push_str(&first.value));
     };
 
     // Otherwise the next step says whether this is an object or an array. Fields that share it form a member.
@@ -386,32 +363,19 @@ fn write_value(fields: &[Attribute], depth: usize, out: &mut String) -> Option<(
         }
         seen.push(step);
 
-        // Write the key, if this is an object, and then the member's value one level down.
-        begin_member(step, is_object, out)?;
+        match step {
+            PathStep::Key(key) if is_object => {
+                write_key(key, out);
+                out.push(':');
+            }
+            PathStep::Ordinal(_) if !is_object => {}
+            _ => return None,
+        }
         write_value(member, depth + 1, out)?;
     }
 
     out.push(if is_object { '}' } else { ']' });
     Some(())
-}
-
-/// Writes the key of an object's member, or nothing for an array's. `None` if `step` does not fit the container.
-fn begin_member(step: &PathStep, is_object: bool, out: &mut String) -> Option<()> {
-    match step {
-        PathStep::Key(key) if is_object => {
-            write_key(key, out);
-            out.push(':');
-            Some(())
-        }
-        PathStep::Ordinal(_) if !is_object => Some(()),
-        _ => None,
-    }
-}
-
-/// Writes the value at the end of a path, which must be exactly one scalar.
-fn write_scalar(fields: &[Attribute], out: &mut String) -> Option<()> {
-    let [field] = fields else { return None };
-    is_single_json_scalar(&field.value).then(|| out.push_str(&field.value))
 }
 
 /// Whether a text is exactly one scalar. Without this check, a peer could inject members that appear in no unit.
