@@ -201,7 +201,7 @@ pub fn event_in_batch(unit: &Unit) -> Option<&PathStep> {
 }
 
 /// The member of the list with this key that contains the unit.
-fn find_enclosing_member<'u>(unit: &'u Unit, list: &str) -> Option<&'u PathStep> {
+pub(crate) fn find_enclosing_member<'u>(unit: &'u Unit, list: &str) -> Option<&'u PathStep> {
     let is_list = |step: &PathStep| matches!(step, PathStep::Key(key) if key.as_str() == list);
     unit.attributes.first()?.path.iter().skip_while(|step| !is_list(step)).nth(1)
 }

@@ -150,6 +150,11 @@ impl JsonSplitter<'_> {
         self.add_derived_units(spec.derived, marking)
     }
 
+    fn open_unit(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: Marking) -> usize {
+        self.open.push(Unit { kind, type_name, uuid, marking, attributes: Vec::new() });
+        self.open.len() - 1
+    }
+
     /// Adds the units derived from the one at the current path, whose marking is `marking`. They are not in the
     /// document, so they go below a reserved step that no JSON member can have.
     fn add_derived_units(&mut self, derived_units: Vec<DerivedUnit>, marking: &Marking) -> Result<(), ParseError> {
@@ -164,18 +169,12 @@ impl JsonSplitter<'_> {
             // Go down these two steps, add the fields there, and come back up.
             self.path.extend([PathStep::Tag(DERIVED.into()), step]);
             for (key, token) in derived.fields {
-                self.add_keyed_field(derived_unit, key, token)?;
+                self.path.push(PathStep::Key(key.into()));
+                self.add_field(derived_unit, token)?;
+                self.path.pop();
             }
             self.path.truncate(self.path.len() - 2);
         }
-        Ok(())
-    }
-
-    /// Adds a field to `unit`, under `key` below the current path.
-    fn add_keyed_field(&mut self, unit: usize, key: &str, token: String) -> Result<(), ParseError> {
-        self.path.push(PathStep::Key(key.into()));
-        self.add_field(unit, token)?;
-        self.path.pop();
         Ok(())
     }
 
@@ -213,23 +212,17 @@ impl JsonSplitter<'_> {
         for (key, member) in object.fields() {
             place.push(Step::Key(key));
             self.path.push(PathStep::Key(key.into()));
-            self.split_member(member, &place, enclosing)?;
+            match (self.rule)(&place, member)? {
+                Some(spec) => {
+                    let marking = merge_markings(&spec.marking, enclosing.marking)?;
+                    self.add_unit(spec, member, &place, &marking)?;
+                }
+                None => self.split_value(member, &place, enclosing)?,
+            }
             self.leave_member_and_maybe_flush(enclosing);
             place.pop();
         }
         Ok(())
-    }
-
-    /// Starts a unit at an object's member if the format's rule says so, and descends into it.
-    fn split_member(
-        &mut self,
-        member: &Value<'_>,
-        place: &[Step<'_>],
-        enclosing: EnclosingUnit<'_>,
-    ) -> Result<(), ParseError> {
-        let Some(spec) = (self.rule)(place, member)? else { return self.split_value(member, place, enclosing) };
-        let marking = merge_markings(&spec.marking, enclosing.marking)?;
-        self.add_unit(spec, member, place, &marking)
     }
 
     /// Makes each member of an array a unit. One that the format's rule passes over gets the enclosing marking.
@@ -309,11 +302,6 @@ impl JsonSplitter<'_> {
         self.flatten_value(value, enclosing)?;
         self.path.pop();
         Ok(())
-    }
-
-    fn open_unit(&mut self, kind: UnitKind, type_name: String, uuid: Option<ObjectUuid>, marking: Marking) -> usize {
-        self.open.push(Unit { kind, type_name, uuid, marking, attributes: Vec::new() });
-        self.open.len() - 1
     }
 
     fn add_field(&mut self, unit: usize, value: String) -> Result<(), ParseError> {
