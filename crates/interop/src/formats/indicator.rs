@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use cresset_protocol::ids::ObjectUuid;
-use cresset_protocol::object::cti::{Attribute, PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{Attribute, Unit, UnitKind};
 use cresset_protocol::object::marking::{IdentifierRole, Marking};
 use cresset_protocol::object::schema::{FieldRoles, MispSchema, Schema, UnitRole, ValueKind, ValueType};
 use cresset_protocol::object::view::VerifiedView;
@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::format::INTELMQ_MEDIA_TYPE;
 use super::misp::served::{Fields, is_true};
 use super::misp::{MISP_MEDIA_TYPE, default_category};
+use crate::values::feature::{event_in_batch, find_enclosing_member};
 use crate::values::fields::{parse_posix_seconds, text};
 use crate::values::observable::{DomainName, Host, Observable, parse_typed_value};
 use crate::values::timestamps::{in_seconds, parse_event_time};
@@ -74,11 +75,24 @@ pub fn located_indicators_with_default_time<'v>(
     view: &'v VerifiedView,
     default_time: u64,
 ) -> impl Iterator<Item = (usize, Option<usize>, Indicator)> + 'v {
-    let mut enclosing = EnclosingUnits { media_type: view.share().media_type.as_str(), by_element: HashMap::new() };
+    // The MISP objects or IntelMQ events seen so far. The unit of each comes before those of its values.
+    let mut enclosing = HashMap::new();
+    let media_type = view.share().media_type.as_str();
 
     view.units().iter().enumerate().filter_map(move |(number, unit)| {
         // A unit without an indicator may still supply times to later ones.
-        let parent = enclosing.register_container_or_find_parent(number, &unit);
+        let (element, is_enclosing) = match media_type {
+            MISP_MEDIA_TYPE => (find_enclosing_member(&unit, "Object"), unit.kind == UnitKind::Object),
+            INTELMQ_MEDIA_TYPE => (event_in_batch(&unit), unit.uuid.is_some()),
+            _ => (None, false),
+        };
+        let parent = match element {
+            Some(element) if is_enclosing => {
+                enclosing.insert(element.clone(), (number, IndicatorTimes::from_unit(&unit)));
+                None
+            }
+            element => element.and_then(|element| enclosing.get(element).copied()),
+        };
         let indicator = read_indicator_with_default_time(schema, view, &unit, default_time)?;
 
         Some(match parent {
@@ -86,36 +100,6 @@ pub fn located_indicators_with_default_time<'v>(
             None => (number, None, indicator),
         })
     })
-}
-
-/// The MISP objects or IntelMQ events seen so far. The unit of each comes before those of its values.
-struct EnclosingUnits<'v> {
-    media_type: &'v str,
-    by_element: HashMap<PathStep, (usize, IndicatorTimes)>,
-}
-
-impl EnclosingUnits<'_> {
-    /// Records a unit that is an object or event. For a unit inside one, returns the index and times of that one.
-    fn register_container_or_find_parent(&mut self, number: usize, unit: &Unit) -> Option<(usize, IndicatorTimes)> {
-        let is_enclosing = match self.media_type {
-            MISP_MEDIA_TYPE => unit.kind == UnitKind::Object,
-            INTELMQ_MEDIA_TYPE => unit.uuid.is_some(),
-            _ => return None,
-        };
-
-        let element = find_enclosing_element(unit)?;
-        if is_enclosing {
-            self.by_element.insert(element.clone(), (number, IndicatorTimes::from_unit(unit)));
-            return None;
-        }
-        self.by_element.get(element).copied()
-    }
-}
-
-/// The MISP object or IntelMQ event that a unit is, or is in.
-fn find_enclosing_element(unit: &Unit) -> Option<&PathStep> {
-    let is_list = |step: &PathStep| matches!(step, PathStep::Key(key) if matches!(key.as_str(), "Object" | "events"));
-    unit.attributes.first()?.path.iter().skip_while(|step| !is_list(step)).nth(1)
 }
 
 /// The times that a unit states under the keys of MISP and IntelMQ.
@@ -231,8 +215,8 @@ fn read_indicator_with_default_time(
 
     // A detection rule may have only a body, which then is its value.
     let fields = FieldsByRole::new(schema, unit);
-    let value = match read_exact_value(schema, unit) {
-        Some(value) => value,
+    let value = match schema.value(unit).filter(|field| field.coarser_of().is_none()).and_then(text) {
+        Some(value) => value.into_owned(),
         None if is_rule => fields.find_text(FieldRoles::BODY)?.into_owned(),
         None => return None,
     };
@@ -257,11 +241,6 @@ fn read_indicator_with_default_time(
         valid_until,
         comment: fields.find_text(FieldRoles::COMMENT).filter(|comment| !comment.is_empty()).map(Cow::into_owned),
     })
-}
-
-/// Returns a unit's value, unless only a generalised form of it is visible.
-fn read_exact_value(schema: &dyn Schema, unit: &Unit) -> Option<String> {
-    schema.value(unit).filter(|field| field.coarser_of().is_none()).and_then(text).map(Cow::into_owned)
 }
 
 /// Returns the MISP type of a unit's value, and the observables in it. A type that MISP lacks is inferred from those.
