@@ -82,23 +82,38 @@ pub fn in_unit(schema: &dyn Schema, unit: &Unit) -> Vec<Fingerprint> {
 
     // Fingerprint the texts, and pick out the first value and times for the steps below.
     let mut fingerprints = Vec::new();
-    let mut identity = ElementIdentity::default();
+    let (mut value, mut modified, mut first_seen) = (None, None, None);
     for (roles, text) in texts_with_roles(schema, unit) {
         if roles.has(FieldRoles::MODIFIED) {
-            identity.modified = identity.modified.or_else(|| parse_time_as_milliseconds(&text));
+            modified = modified.or_else(|| parse_time_as_milliseconds(&text));
         } else if roles.has(FieldRoles::FIRST_SEEN) {
-            identity.first_seen = identity.first_seen.or_else(|| parse_posix_seconds(&text));
+            first_seen = first_seen.or_else(|| parse_posix_seconds(&text));
         } else if roles.has(FieldRoles::VALUE) {
-            identity.value.get_or_insert(text);
+            value.get_or_insert(text);
         } else if !roles.has(FieldRoles::PUBLIC) || roles.has(FieldRoles::ATTACHMENT) {
             // Public knowledge does not identify a document, but other texts and attached files do.
             fingerprints.extend(fingerprint_text(roles, &text));
         }
     }
 
-    // An element that is sent again can be recognised by its id, or by its value.
-    identity.add_id_fingerprints(schema, unit, &mut fingerprints);
-    identity.add_value_fingerprints(schema, unit, &mut fingerprints);
+    // An element in its own right is recognised by its id and version.
+    let is_versioned = modified.is_some();
+    let is_own_element = unit.kind != UnitKind::Container && schema.unit_role(unit) != UnitRole::Derived;
+    if is_own_element && let Some(element) = unit.uuid {
+        fingerprints.extend(modified.map(|modified| Fingerprint::Version { element, modified }));
+        fingerprints.push(Fingerprint::Element { element, is_versioned });
+    }
+
+    // A short or common value recurs by chance.
+    let kind = schema.value_type(unit).map(|value_type| value_type.kind);
+    let is_common = matches!(kind, Some(ValueKind::Generic | ValueKind::Term | ValueKind::Demographic));
+    if let Some(value) = value.filter(|value| value.len() >= VALUE_BYTES_MIN && !is_common) {
+        let value = Observable::parse_possibly_composite(&value).to_string();
+        if let Some(first_seen) = first_seen {
+            fingerprints.push(Fingerprint::Observation { value: value.clone(), first_seen, is_versioned });
+        }
+        fingerprints.push(Fingerprint::Value { value, is_personal: kind.is_some_and(identifies_person) });
+    }
     fingerprints
 }
 
@@ -107,46 +122,6 @@ pub fn of_content<'u>(schema: &'u dyn Schema, units: &'u Units) -> impl Iterator
     let elements = units.iter().filter(|unit| !matches!(unit.kind, UnitKind::Container | UnitKind::Tag));
     let fingerprints = elements.flat_map(move |unit| in_unit(schema, &unit));
     fingerprints.filter(|fingerprint| matches!(fingerprint, Fingerprint::Value { .. } | Fingerprint::Text(_)))
-}
-
-/// The first value and times among a unit's fields.
-#[derive(Default)]
-struct ElementIdentity<'u> {
-    value: Option<Cow<'u, str>>,
-    modified: Option<i64>,
-    first_seen: Option<u64>,
-}
-
-impl ElementIdentity<'_> {
-    /// Fingerprints the id and version of a unit that is an element in its own right.
-    fn add_id_fingerprints(&self, schema: &dyn Schema, unit: &Unit, fingerprints: &mut Vec<Fingerprint>) {
-        let is_versioned = self.modified.is_some();
-        let is_own_element = unit.kind != UnitKind::Container && schema.unit_role(unit) != UnitRole::Derived;
-        if is_own_element && let Some(element) = unit.uuid {
-            if let Some(modified) = self.modified {
-                fingerprints.push(Fingerprint::Version { element, modified });
-            }
-            fingerprints.push(Fingerprint::Element { element, is_versioned });
-        }
-    }
-
-    /// Fingerprints the value, unless it is so short or common that it recurs by chance.
-    fn add_value_fingerprints(self, schema: &dyn Schema, unit: &Unit, fingerprints: &mut Vec<Fingerprint>) {
-        let Self { value, modified, first_seen } = self;
-        let is_versioned = modified.is_some();
-        let kind = schema.value_type(unit).map(|value_type| value_type.kind);
-        let is_common = matches!(kind, Some(ValueKind::Generic | ValueKind::Term | ValueKind::Demographic));
-        if let Some(value) = value
-            && value.len() >= VALUE_BYTES_MIN
-            && !is_common
-        {
-            let value = Observable::parse_possibly_composite(&value).to_string();
-            if let Some(first_seen) = first_seen {
-                fingerprints.push(Fingerprint::Observation { value: value.clone(), first_seen, is_versioned });
-            }
-            fingerprints.push(Fingerprint::Value { value, is_personal: kind.is_some_and(identifies_person) });
-        }
-    }
 }
 
 /// The fingerprints that a cell of a list can have, whether it becomes a value or a comment.
