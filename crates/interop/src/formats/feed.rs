@@ -4,7 +4,7 @@
 //! so it replaces that header with the feed's UUID in a second step, [`ListDocument::into_answered_edition`].
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::cti::Unit;
@@ -291,14 +291,15 @@ impl<'a> ListDocument<'a> {
         // The same owner and name always give the same UUID, so each edition replaces the one before.
         let uuid = derive_feed_uuid(secret, owner, &header.name);
 
-        // Likewise, a value keeps its UUID in all editions. `values` has those UUIDs, and `members` adds the JSON.
-        let EditionAttributes { values, members } =
-            assign_stable_attribute_uuids(&attributes, secret, uuid, is_excluded, answers)?;
+        // Likewise, a value keeps its UUID in all editions.
+        let members = assign_stable_attribute_uuids(&attributes, secret, uuid, is_excluded, answers)?;
+        let values = members.keys().copied().collect();
         let excluded = attributes.len() - members.len();
 
         // A tag tells recipients that the event is a feed.
-        let has_label = has_tlp_tag(&tags);
-        let label = tags.iter().filter_map(|tag| Tlp::from_user_input(tag.get("name")?.as_str()?)).max();
+        let names = || tags.iter().filter_map(|tag| tag.get("name")?.as_str());
+        let has_label = names().any(|name| name.strip_prefix("tlp:").is_some_and(|rest| !rest.starts_with("ex:")));
+        let label = names().filter_map(Tlp::from_user_input).max();
         tags.push(serde_json::json!({ "name": FEED_TAG }));
         let tags = serde_json::Value::from(tags);
 
@@ -307,7 +308,10 @@ impl<'a> ListDocument<'a> {
             r#"{{"Event":{{"uuid":"{}","info":{info},"published":{published},"Tag":{tags},"Attribute":["#,
             uuid.hyphenated()
         );
-        append_attributes(&mut document, &members);
+        for (position, (id, fields)) in members.iter().enumerate() {
+            let separator = if position == 0 { "" } else { "," };
+            document.extend([separator, "{\"uuid\":\"", id.hyphenated().as_str(), "\",", fields.as_ref()]);
+        }
         document.push_str("]}}");
 
         // No value or comment can look like the tag, because its quotation marks would be escaped.
@@ -329,25 +333,17 @@ impl<'a> ListDocument<'a> {
     }
 }
 
-/// The attributes that an edition keeps.
-struct EditionAttributes<'a> {
-    values: HashSet<ObjectUuid>,
-    /// The UUID of each, and its JSON without the opening brace.
-    members: Vec<(ObjectUuid, Cow<'a, str>)>,
-}
-
-/// Gives each MISP attribute that is not excluded a UUID, derived from `secret`, the feed's `uuid`, and its type
-/// and value. A feed is a list that is published again and again, and this way a value has the same UUID every
-/// time. Returns the set of UUIDs and each attribute's JSON with its UUID, or `None` if an attribute is malformed.
+/// The JSON of each attribute that is not excluded, without its opening brace, by a UUID that is the same in every
+/// edition. That order hides a withheld value, which its alphabetical neighbours would give away. `None` if an
+/// attribute is malformed.
 fn assign_stable_attribute_uuids<'a>(
     attributes: &[&'a RawValue],
     secret: &[u8; 32],
     uuid: ObjectUuid,
     is_excluded: &dyn Fn(&str) -> bool,
     answers: Option<&dyn FeedAnswers>,
-) -> Option<EditionAttributes<'a>> {
-    let mut values = HashSet::with_capacity(attributes.len());
-    let mut members = Vec::with_capacity(attributes.len());
+) -> Option<BTreeMap<ObjectUuid, Cow<'a, str>>> {
+    let mut members = BTreeMap::new();
     for raw in attributes {
         let ListAttribute { type_name, value, comment } = serde_json::from_str(raw.get()).ok()?;
         if is_excluded(&value) || is_excluded(&comment) {
@@ -357,22 +353,18 @@ fn assign_stable_attribute_uuids<'a>(
         let mut id = derive_keyed_uuid(secret, &[uuid.0.as_slice(), type_name.as_bytes(), value.as_bytes()]);
         // The importer can give one value twice, if it corrects the type of one of them. Each must keep its own
         // labels, so mix the position into the second UUID.
-        if values.contains(&id) {
+        if members.contains_key(&id) {
             let id_and_position = [id.0.as_slice(), members.len().to_be_bytes().as_slice()].concat();
             id = derive_keyed_uuid(secret, &[&id_and_position]);
         }
-        values.insert(id);
         // Drop the opening brace, so that the UUID can be written in front of the other fields.
         let fields = match answers.and_then(|answers| answers.find_role(&id, &comment)) {
             Some(role) => Cow::Owned(add_role_tag(raw, role)?.strip_prefix('{')?.to_owned()),
             None => Cow::Borrowed(raw.get().strip_prefix('{')?),
         };
-        members.push((id, fields));
+        members.insert(id, fields);
     }
-
-    // Sort by UUID: in alphabetical order, the neighbours of a withheld value would give it away.
-    members.sort_unstable();
-    Some(EditionAttributes { values, members })
+    Some(members)
 }
 
 fn add_role_tag(attribute: &RawValue, role: IdentifierRole) -> Option<String> {
@@ -380,19 +372,6 @@ fn add_role_tag(attribute: &RawValue, role: IdentifierRole) -> Option<String> {
     let tags = fields.entry("Tag").or_insert_with(|| serde_json::json!([]));
     tags.as_array_mut()?.insert(0, serde_json::json!({ "name": role.tag()? }));
     serde_json::to_string(&fields).ok()
-}
-
-/// Writes comma-separated attributes, each with its UUID in front of its other fields.
-fn append_attributes(document: &mut String, members: &[(ObjectUuid, Cow<'_, str>)]) {
-    for (position, (id, fields)) in members.iter().enumerate() {
-        let separator = if position == 0 { "" } else { "," };
-        document.extend([separator, "{\"uuid\":\"", id.hyphenated().as_str(), "\",", fields.as_ref()]);
-    }
-}
-
-fn has_tlp_tag(tags: &[serde_json::Value]) -> bool {
-    let mut names = tags.iter().filter_map(|tag| tag.get("name")?.as_str());
-    names.any(|name| name.strip_prefix("tlp:").is_some_and(|rest| !rest.starts_with("ex:")))
 }
 
 fn derive_feed_uuid(secret: &[u8; 32], owner: Option<ObjectUuid>, name: &str) -> ObjectUuid {
