@@ -15,10 +15,8 @@ use cresset_protocol::object::view::VerifiedView;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::alert::{FieldErrors, Geometry, TIME_MAX, TITLE_CHARS_MAX, tlp_label};
-use super::format::{
-    Format, ParseError, ParsedObject, RebuildError, Warning, check_media_type, new_intelligence_object,
-};
+use super::alert::{FieldErrors, Geometry, TIME_MAX, TITLE_CHARS_MAX, read_document, tlp_label};
+use super::format::{Format, ParseError, ParsedObject, RebuildError, Warning, new_intelligence_object};
 use super::intake::{FileSample, IntakeContext, IntakeError, NormalisedDocument};
 use super::signs;
 use crate::values::fields;
@@ -208,14 +206,11 @@ impl Manifest {
     ///
     /// `None` for another format, and for an invalid document or version.
     pub fn from_view(view: &VerifiedView) -> Option<Self> {
-        check_media_type(view, ATTACHMENT_MEDIA_TYPE).ok()?;
         if view.share().version != VERSION {
             return None;
         }
 
-        let document = json::rebuild(view.units()).ok()?.finish().filter(|text| text.len() <= DOCUMENT_BYTES_MAX)?;
-        let stated: Self = serde_json::from_slice(&document).ok()?;
-        let tlp = view.units().markings().map(|marking| marking.tlp).max()?;
+        let (stated, tlp, _) = read_document(view, ATTACHMENT_MEDIA_TYPE, DOCUMENT_BYTES_MAX)?;
         Some(Self { id: view.share().uuid, tlp, ..stated }).filter(Self::is_valid_as_received)
     }
 }
@@ -270,10 +265,6 @@ impl ContentKey {
             let field = unit.attributes.iter().find(|field| field.path.len() == 1 && is_content_key_field(field))?;
             digest::parse(&fields::text(field)?).map(Self)
         })
-    }
-
-    fn from_document(document: &Value) -> Option<Self> {
-        digest::parse(document.get(KEY)?.as_str()?).map(Self)
     }
 }
 
@@ -332,8 +323,14 @@ impl Format for AttachmentFormat {
 
         // The file name, the hash and the related object become units of their own, so that search finds them.
         let about = manifest.description.about.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok());
+        let new_unit = |kind, type_name: &str| UnitSpec::new(kind, type_name, marking.clone());
         let units = json::cut(&json::parse(native)?, container, |place, _| {
-            Ok(unit_for_manifest_field(place, about, &marking))
+            Ok(match place {
+                [Step::Key("name")] => Some(new_unit(UnitKind::Attribute, FILE_NAME)),
+                [Step::Key("sha256")] => Some(new_unit(UnitKind::Attribute, "sha256")),
+                [Step::Key("about")] => about.map(|uuid| new_unit(UnitKind::Other, ABOUT).with_uuid(uuid)),
+                _ => None,
+            })
         })?;
 
         let is_telemetry = manifest.description.kind.is_telemetry();
@@ -387,17 +384,6 @@ fn build_container(manifest: &Manifest, marking: &Marking) -> UnitSpec {
     container
 }
 
-/// Returns the unit that a field of the manifest becomes, or `None` if it stays in the container.
-fn unit_for_manifest_field(place: &[Step<'_>], about: Option<ObjectUuid>, marking: &Marking) -> Option<UnitSpec> {
-    let new_unit = |kind, type_name: &str| UnitSpec::new(kind, type_name, marking.clone());
-    match place {
-        [Step::Key("name")] => Some(new_unit(UnitKind::Attribute, FILE_NAME)),
-        [Step::Key("sha256")] => Some(new_unit(UnitKind::Attribute, "sha256")),
-        [Step::Key("about")] => about.map(|uuid| new_unit(UnitKind::Other, ABOUT).with_uuid(uuid)),
-        _ => None,
-    }
-}
-
 /// Reads exactly what [`Manifest::document`] writes.
 fn parse_manifest(native: &[u8]) -> Option<Manifest> {
     if native.len() > DOCUMENT_BYTES_MAX {
@@ -406,7 +392,7 @@ fn parse_manifest(native: &[u8]) -> Option<Manifest> {
 
     let stated: Value = serde_json::from_slice(native).ok()?;
     let manifest = Manifest::deserialize(&stated).ok()?;
-    let key = ContentKey::from_document(&stated)?;
+    let key = ContentKey(digest::parse(stated.get(KEY)?.as_str()?)?);
     (manifest.faults().0.is_empty() && manifest.document(&key) == stated).then_some(manifest)
 }
 

@@ -49,9 +49,8 @@ impl Alert {
     ///
     /// Returns `None` for another format, an invalid document, or the empty version that only supersedes an earlier one.
     pub fn from_view(view: &VerifiedView) -> Option<Self> {
-        let alert = read_document::<Self>(view, ALERT_MEDIA_TYPE)?;
+        let (alert, tlp, exercise) = read_document(view, ALERT_MEDIA_TYPE, DOCUMENT_BYTES_MAX)?;
         let share = view.share();
-        let (tlp, exercise) = read_tlp_and_exercise(view)?;
         let alert = Self { id: share.uuid.hyphenated(), version: share.version.0, tlp, exercise, ..alert };
         alert.validate_received().0.is_empty().then_some(alert)
     }
@@ -60,8 +59,7 @@ impl Alert {
 impl Message {
     /// Reads the message in a view; see [`Alert::from_view`].
     pub fn from_view(view: &VerifiedView) -> Option<Self> {
-        let message = read_document::<Self>(view, MESSAGE_MEDIA_TYPE)?;
-        let (tlp, exercise) = read_tlp_and_exercise(view)?;
+        let (message, tlp, exercise) = read_document(view, MESSAGE_MEDIA_TYPE, DOCUMENT_BYTES_MAX)?;
         let message = Self { id: view.share().uuid.hyphenated(), tlp, exercise, ..message };
         message.validate_received().0.is_empty().then_some(message)
     }
@@ -209,16 +207,17 @@ fn rebuild_if_valid(view: &VerifiedView, is_valid: bool) -> Result<Vec<u8>, Rebu
     }
 }
 
-fn read_document<T: DeserializeOwned>(view: &VerifiedView, media_type: &str) -> Option<T> {
+/// The document in a view of this media type, the strictest TLP of the view, and whether it is part of an exercise.
+pub(super) fn read_document<T: DeserializeOwned>(
+    view: &VerifiedView,
+    media_type: &str,
+    bytes_max: usize,
+) -> Option<(T, Tlp, bool)> {
     check_media_type(view, media_type).ok()?;
-    let document = json::rebuild(view.units()).ok()?.finish().filter(|text| text.len() <= DOCUMENT_BYTES_MAX)?;
-    serde_json::from_slice(&document).ok()
-}
-
-/// The strictest TLP of a view, and whether it is part of an exercise.
-fn read_tlp_and_exercise(view: &VerifiedView) -> Option<(Tlp, bool)> {
+    let document = json::rebuild(view.units()).ok()?.finish().filter(|text| text.len() <= bytes_max)?;
     let markings = || view.units().markings();
-    Some((markings().map(|marking| marking.tlp).max()?, markings().any(|marking| marking.exercise)))
+    let tlp = markings().map(|marking| marking.tlp).max()?;
+    Some((serde_json::from_slice(&document).ok()?, tlp, markings().any(|marking| marking.exercise)))
 }
 
 /// No field has the `VALUE` role, so alerts and messages contain no indicators.
