@@ -140,9 +140,15 @@ impl EventUnits {
         }
 
         // A MISP server also gets tags of its own, and the source's texts as event reports.
-        builder.add_event_tags();
+        let event = [key_step("Event")];
+        builder
+            .units
+            .extend(builder.tags.of_object.iter().map(|(name, marking)| build_tag_unit(name, marking, &event)));
         if is_for_server {
-            builder.add_condition_and_origin_tags(format.name());
+            // Releases without `is_converted_copy` read this tag as invalid, and so hold the copy back.
+            let origin = format!("cresset:converted-from=\"{}\"", format.name());
+            let names = builder.event_conditions.iter().chain([&origin]);
+            builder.units.extend(names.map(|name| build_tag_unit(name, &container.marking, &event)));
             builder.add_text_reports();
         }
         Ok(Some(Self { units: builder.units, losses: builder.losses.into_losses() }))
@@ -171,7 +177,12 @@ impl EventBuilder<'_> {
         let event_uuid = view.share().uuid;
 
         // Look ahead for the values that are marked for detection, since a duplicate may come before them.
-        let detection_uuids = self.collect_detection_uuids();
+        let mut detection_uuids = HashSet::new();
+        if self.target == ConversionTarget::Server {
+            let detected = indicator::indicators(self.schema, view).filter(|indicator| indicator.to_detect);
+            detection_uuids
+                .extend(detected.map(|indicator| self.target.choose_attribute_uuid(&event_uuid, &indicator)));
+        }
 
         let mut added_uuids = HashSet::new();
         for source in view.units().iter() {
@@ -195,19 +206,6 @@ impl EventBuilder<'_> {
         added_uuids.len()
     }
 
-    /// Collects the UUIDs of the attributes that are marked for detection, if the event is for a server.
-    fn collect_detection_uuids(&self) -> HashSet<ObjectUuid> {
-        if self.target != ConversionTarget::Server {
-            return HashSet::new();
-        }
-
-        let event_uuid = self.view.share().uuid;
-        indicator::indicators(self.schema, self.view)
-            .filter(|indicator| indicator.to_detect)
-            .map(|indicator| self.target.choose_attribute_uuid(&event_uuid, &indicator))
-            .collect()
-    }
-
     /// Adds one attribute, with the tags of its source element and its own conditions of use.
     fn add_attribute(&mut self, mut indicator: Indicator, source: &Unit) {
         let path = event_member_path("Attribute", &indicator.uuid);
@@ -222,30 +220,30 @@ impl EventBuilder<'_> {
         self.units.extend(own_conditions.map(|name| build_tag_unit(name, &marking, &path)));
     }
 
-    fn add_event_tags(&mut self) {
-        self.units.extend(
-            self.tags.of_object.iter().map(|(name, marking)| build_tag_unit(name, marking, &[key_step("Event")])),
-        );
-    }
-
-    /// Tags the event with its conditions of use, and with the format that it was converted from.
-    fn add_condition_and_origin_tags(&mut self, format_name: &str) {
-        let origin = format_converted_from_tag(format_name);
-        let names = self.event_conditions.iter().chain([&origin]);
-        self.units.extend(names.map(|name| build_tag_unit(name, self.event_marking, &[key_step("Event")])));
-    }
-
-    /// Adds the object's descriptions and notes, as one event report for each marking.
+    /// Adds the object's descriptions and notes, as one event report for each marking, so that a stricter text does not
+    /// restrict the others.
     fn add_text_reports(&mut self) {
-        let ReportTexts { by_marking, omitted } =
-            ReportTexts::from_units(self.schema, self.view.units(), self.event_marking);
+        let mut by_marking = BTreeMap::<Marking, String>::new();
+        let mut bytes = 0;
+        for unit in self.view.units().iter().filter(|unit| may_have_report_text(self.schema, unit)) {
+            let prose = texts(self.schema, &unit, FieldRoles::BODY | FieldRoles::COMMENT);
+            for text in prose.filter(|text| !text.trim().is_empty()) {
+                let section = format_section(self.schema, &unit, &text);
+                if bytes + section.len() > TEXTS_BYTES_MAX {
+                    self.losses.omitted_texts += 1;
+                    continue;
+                }
+
+                bytes += section.len();
+                by_marking.entry(unit.marking.merge(self.event_marking)).or_default().push_str(&section);
+            }
+        }
         for (number, (marking, content)) in by_marking.into_iter().enumerate() {
             // MISP has no tags on reports, so the name states the TLP.
             let name = format!("Texts ({})", marking.tlp.label());
             let uuid = derive_element_uuid(&self.view.share().uuid, &format!("texts {number}"));
             self.units.push(build_event_report(self.view, uuid, name, content, &marking));
         }
-        self.losses.omitted_texts = omitted;
     }
 }
 
@@ -345,11 +343,7 @@ fn build_attribute_unit(indicator: Indicator, path: &[PathStep], target: Convers
         ("comment", indicator.comment),
         ("valid_until", valid_until.and_then(format_time)),
     ];
-    for (name, text) in optional_fields {
-        if let Some(text) = text {
-            fields.push((name, text.into()));
-        }
-    }
+    fields.extend(optional_fields.into_iter().filter_map(|(name, text)| Some((name, text?.into()))));
 
     // MISP links events that share a value. Vendor and product names would link every advisory to every other.
     if target == ConversionTarget::Server && type_name == "text" {
@@ -474,36 +468,6 @@ fn outermost_element_path(unit: &Unit) -> Option<&[PathStep]> {
 /// Maximum total size of an event's reports. MISP renders each report as one page.
 const TEXTS_BYTES_MAX: usize = 1 << 20;
 
-/// The texts of an object that belong to no single value.
-#[derive(Default)]
-struct ReportTexts {
-    /// One report for each marking, so that a stricter text does not restrict the others.
-    by_marking: BTreeMap<Marking, String>,
-    omitted: usize,
-}
-
-impl ReportTexts {
-    fn from_units(schema: &dyn Schema, units: &Units, container: &Marking) -> Self {
-        let mut reports = Self::default();
-        let mut bytes = 0;
-
-        for unit in units.iter().filter(|unit| may_have_report_text(schema, unit)) {
-            let prose = texts(schema, &unit, FieldRoles::BODY | FieldRoles::COMMENT);
-            for text in prose.filter(|text| !text.trim().is_empty()) {
-                let section = format_section(schema, &unit, &text);
-                if bytes + section.len() > TEXTS_BYTES_MAX {
-                    reports.omitted += 1;
-                    continue;
-                }
-
-                bytes += section.len();
-                reports.by_marking.entry(unit.marking.merge(container)).or_default().push_str(&section);
-            }
-        }
-        reports
-    }
-}
-
 fn may_have_report_text(schema: &dyn Schema, unit: &Unit) -> bool {
     matches!(unit.kind, UnitKind::Object | UnitKind::Other) && schema.unit_role(unit) != UnitRole::Derived
 }
@@ -514,9 +478,6 @@ fn format_section(schema: &dyn Schema, unit: &Unit, text: &str) -> String {
     format!("## {}{}\n\n{text}\n\n", escape_for_display(&unit.type_name), name.unwrap_or_default())
 }
 
-/// The last group of a UUID.
-type UuidSuffix = [u8; 6];
-
 /// Whether a conversion generated this element of the event.
 pub fn is_converted_element(event: &ObjectUuid, element: &ObjectUuid) -> bool {
     element.0.ends_with(&derive_uuid_suffix(event))
@@ -524,7 +485,7 @@ pub fn is_converted_element(event: &ObjectUuid, element: &ObjectUuid) -> bool {
 
 /// Whether a MISP document is a server's copy of an object of another format. Publishing it would share that object a second time.
 pub fn is_converted_copy(event: &ObjectUuid, document: &[u8]) -> bool {
-    let digits: String = derive_uuid_suffix(event).iter().map(|byte| format!("{byte:02x}")).collect();
+    let digits = data_encoding::HEXLOWER.encode(&derive_uuid_suffix(event));
     String::from_utf8_lossy(document).contains(&format!("-{digits}\""))
 }
 
@@ -535,12 +496,7 @@ fn derive_element_uuid(event: &ObjectUuid, name: &str) -> ObjectUuid {
     uuid_from_digest(&bytes)
 }
 
-/// The tag that names the source format. Releases without [`is_converted_copy`] read it as invalid, and so hold the copy back.
-fn format_converted_from_tag(format: &str) -> String {
-    format!("cresset:converted-from=\"{format}\"")
-}
-
 /// The last six bytes of every element's UUID in a converted event. MISP servers store them, so they must never change.
-fn derive_uuid_suffix(event: &ObjectUuid) -> UuidSuffix {
+fn derive_uuid_suffix(event: &ObjectUuid) -> [u8; 6] {
     derive_name_based_uuid(&portable_uuid(event), "converted event").0.last_chunk().copied().unwrap_or_default()
 }

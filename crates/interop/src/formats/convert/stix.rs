@@ -81,22 +81,14 @@ fn rebuild_stix_objects(view: &VerifiedView) -> Result<StixObjects, RebuildError
     })?;
     losses.extend(json::generalised_losses(view.units()));
 
-    add_missing_tlp_definitions(&mut objects, tlp_definitions);
-    Ok(StixObjects { objects, losses })
-}
-
-/// Adds the TLP definitions that the objects lack. They are predefined, but many consumers expect them in the bundle.
-fn add_missing_tlp_definitions(objects: &mut Vec<StixObject>, mut tlp_definitions: BTreeMap<String, Marking>) {
-    for object in objects.iter() {
+    // TLP definitions are predefined, but many consumers expect them in the bundle.
+    for object in &objects {
         tlp_definitions.remove(&object.id);
     }
-    for (id, marking) in tlp_definitions {
-        if let Some(text) = render_tlp_definition(&id)
-            && let Ok(definition) = serde_json::from_str(&text)
-        {
-            objects.push(StixObject::from_value(&definition, marking));
-        }
-    }
+    objects.extend(tlp_definitions.into_iter().filter_map(|(id, marking)| {
+        Some(StixObject::from_value(&serde_json::from_str(&render_tlp_definition(&id)?).ok()?, marking))
+    }));
+    Ok(StixObjects { objects, losses })
 }
 
 /// Records the TLP definitions that an object refers to. Each gets the marking of the object with the lowest TLP that uses it.
@@ -111,7 +103,9 @@ fn collect_tlp_definitions(object: &json::Value<'_>, marking: &Marking, definiti
 
 fn convert_misp_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjects, RebuildError> {
     let markings = MarkingsByDefinition::from_view(&view);
-    let portions = split_event_into_conversion_batches(view)?;
+    let unnamed = Organisation { uuid: ObjectUuid(UNNAMED_SOURCE.to_be_bytes()), name: "Unnamed source".to_owned() };
+    let published = UnixSeconds(in_seconds(view.share().version.0));
+    let portions = EventPortions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })?;
 
     let mut converter = EventConverter::default();
     let mut objects = Vec::new();
@@ -127,13 +121,6 @@ fn convert_misp_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjec
     let end = last_portion.map_or_default(|portion| converter.finish(&portion));
     objects.extend(end.results.iter().flatten().chain(&end.shared).map(to_stix_object));
     Ok(StixObjects { objects, losses })
-}
-
-/// Splits an event into portions that are converted one at a time, with a placeholder as its default creator.
-fn split_event_into_conversion_batches(view: VerifiedView) -> Result<EventPortions, RebuildError> {
-    let unnamed = Organisation { uuid: ObjectUuid(UNNAMED_SOURCE.to_be_bytes()), name: "Unnamed source".to_owned() };
-    let published = UnixSeconds(in_seconds(view.share().version.0));
-    EventPortions::new(view, ServerContext { host: &unnamed, creator: &unnamed, published })
 }
 
 /// Recovers a converted object's full marking from its STIX marking references, which carry less information.
