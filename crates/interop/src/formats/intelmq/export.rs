@@ -9,9 +9,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::coarser::CoarserForm;
-use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
+use cresset_protocol::object::cti::{PathStep, UnitKind};
 use cresset_protocol::object::marking::{Marking, Tlp};
-use cresset_protocol::object::schema::{FieldRoles, Schema};
+use cresset_protocol::object::schema::FieldRoles;
 use cresset_protocol::object::view::VerifiedView;
 use data_encoding::BASE64;
 use jiff::Timestamp;
@@ -45,7 +45,7 @@ pub fn export_identified(
     hub: Option<&str>,
     mut emit: impl FnMut(Option<ObjectUuid>, String),
 ) -> Result<usize, RebuildError> {
-    let mut emit_with_origin = |indicator: Option<ObjectUuid>, mut event: EventLineWriter| {
+    let mut emit = |indicator: Option<ObjectUuid>, mut event: EventLineWriter| {
         event.add_string_field(OBJECT, &view.share().uuid.hyphenated());
         if let Some(hub) = hub {
             event.add_string_field(HUB, hub);
@@ -54,35 +54,21 @@ pub fn export_identified(
     };
 
     // A batch holds IntelMQ events already, so none is skipped.
+    let container = view.units().of_kind(UnitKind::Container).next();
     if view.share().media_type == INTELMQ_MEDIA_TYPE {
-        export_stored_events(view, &mut emit_with_origin)?;
+        let is_notification = container.as_deref().is_some_and(is_notification);
+        json::each_member(view.units(), &[EVENTS], |member| {
+            let uuid = if let PathStep::Uuid(uuid) = member.step { Some(ObjectUuid(uuid)) } else { None };
+            emit(uuid, convert_stored_event(&member, is_notification)?);
+            Ok(())
+        })?;
         return Ok(0);
     }
-    Ok(export_indicators(formats.schema(&view.share().media_type), view, &mut emit_with_origin))
-}
-
-/// Receives an event, with the UUID of its indicator.
-type EmitEvent<'e> = &'e mut dyn FnMut(Option<ObjectUuid>, EventLineWriter);
-
-/// Emits the events of an IntelMQ batch.
-fn export_stored_events(view: &VerifiedView, emit: EmitEvent<'_>) -> Result<(), RebuildError> {
-    let container = view.units().of_kind(UnitKind::Container).next();
-    let is_notification = container.as_deref().is_some_and(is_notification);
-    json::each_member(view.units(), &[EVENTS], |member: RebuiltMember| {
-        let uuid = if let PathStep::Uuid(uuid) = member.step { Some(ObjectUuid(uuid)) } else { None };
-        emit(uuid, convert_stored_event(&member, is_notification)?);
-        Ok(())
-    })?;
-    Ok(())
-}
-
-/// Emits an event for each indicator that can become one, and returns the number of the others.
-fn export_indicators(schema: &dyn Schema, view: &VerifiedView, emit: EmitEvent<'_>) -> usize {
-    let container = view.units().of_kind(UnitKind::Container).next();
 
     // Read only the container: a title in a separate unit can be marked more strictly than the exported event.
-    let title = read_first_text_with_role(schema, container.as_deref(), FieldRoles::TITLE);
-    let creator = read_first_text_with_role(schema, container.as_deref(), FieldRoles::CREATOR_NAME);
+    let schema = formats.schema(&view.share().media_type);
+    let [title, creator] =
+        [FieldRoles::TITLE, FieldRoles::CREATOR_NAME].map(|role| texts(schema, container.as_deref()?, role).next());
 
     let mut skipped = 0;
     for indicator in indicators(schema, view) {
@@ -98,12 +84,7 @@ fn export_indicators(schema: &dyn Schema, view: &VerifiedView, emit: EmitEvent<'
         }
         emit(Some(indicator.uuid), event);
     }
-    skipped
-}
-
-fn read_first_text_with_role(schema: &dyn Schema, unit: Option<&Unit>, role: FieldRoles) -> Option<String> {
-    let text = texts(schema, unit?, role).next()?;
-    Some(text.into_owned())
+    Ok(skipped)
 }
 
 fn convert_stored_event(member: &RebuiltMember, is_notification: bool) -> Result<EventLineWriter, RebuildError> {
@@ -155,8 +136,23 @@ fn convert_indicator_to_event(indicator: &Indicator) -> Option<EventLineWriter> 
     for (key, json) in fields {
         event.add_json_field(key, &json);
     }
-    write_times_and_comment(&mut event, indicator);
-    write_marking(&mut event, &indicator.marking);
+
+    let texts = [
+        ("time.source", format_utc_time(indicator.first_seen.unwrap_or(indicator.modified))),
+        ("extra.valid_until", indicator.valid_until.and_then(format_utc_time)),
+        ("comment", indicator.comment.clone()),
+    ];
+    for (key, text) in texts {
+        if let Some(text) = text {
+            event.add_string_field(key, &text);
+        }
+    }
+
+    // IntelMQ has a field for TLP only, so PAP and other conditions become tags.
+    let marking = &indicator.marking;
+    event.add_string_field("tlp", write_labels(marking).labels);
+    let tags = [marking.pap.label().to_owned()].into_iter().chain(format_condition_tags(marking));
+    event.add_json_field(TAGS, &serde_json::Value::from_iter(tags).to_string());
     Some(event)
 }
 
@@ -170,26 +166,6 @@ fn choose_classification(marking: &Marking, fields: &[(&str, String)]) -> &'stat
     } else {
         "blacklist"
     }
-}
-
-fn write_times_and_comment(event: &mut EventLineWriter, indicator: &Indicator) {
-    let first_seen = indicator.first_seen.unwrap_or(indicator.modified);
-    if let Some(time) = format_utc_time(first_seen) {
-        event.add_string_field("time.source", &time);
-    }
-    if let Some(time) = indicator.valid_until.and_then(format_utc_time) {
-        event.add_string_field("extra.valid_until", &time);
-    }
-    if let Some(comment) = &indicator.comment {
-        event.add_string_field("comment", comment);
-    }
-}
-
-/// IntelMQ has a field for TLP only, so PAP and other conditions become tags.
-fn write_marking(event: &mut EventLineWriter, marking: &Marking) {
-    event.add_string_field("tlp", write_labels(marking).labels);
-    let tags = [marking.pap.label().to_owned()].into_iter().chain(format_condition_tags(marking));
-    event.add_json_field(TAGS, &serde_json::Value::from_iter(tags).to_string());
 }
 
 fn format_utc_time(seconds: u64) -> Option<String> {
@@ -297,10 +273,10 @@ fn harmonise_field<'j>(key: &str, json: &'j str) -> Option<Cow<'j, str>> {
     let value = json::parse(json.as_bytes()).ok()?;
 
     if key == "__type" {
-        return keep_json_if_valid(json == "\"Event\"", json);
+        return (json == "\"Event\"").then_some(json.into());
     }
     if field_type == FieldType::Any {
-        return keep_json_if_valid(json.matches(['[', '{']).count() <= OUTPUT_BRACKETS_MAX, json);
+        return (json.matches(['[', '{']).count() <= OUTPUT_BRACKETS_MAX).then_some(json.into());
     }
     if is_empty_or_placeholder(&value) {
         return Some(Cow::Borrowed(json));
@@ -325,24 +301,12 @@ fn harmonise_scalar<'j>(field_type: FieldType, key: &str, text: &str, json: &'j 
     };
 
     match field_type {
-        // These are either valid as they are, or rejected.
-        FieldType::Address => {
-            let address: IpAddr = text.parse().ok()?;
-            keep_json_if_valid(address != Ipv4Addr::UNSPECIFIED, json)
-        }
-        FieldType::Network => {
-            // Unlike the `ipnet` crate, Python refuses leading zeros.
-            let address = text.split('/').next()?;
-            keep_json_if_valid(address.parse::<IpAddr>().is_ok(), json)
-        }
-        FieldType::Url => keep_json_if_valid(is_url(text), json),
-        FieldType::Country => {
-            keep_json_if_valid(is_string && text.bytes().all(|byte| byte.is_ascii_alphanumeric()), json)
-        }
-        FieldType::Number if name == "accuracy" => {
-            let percent: f64 = text.parse().ok()?;
-            keep_json_if_valid((0.0..=100.0).contains(&percent), json)
-        }
+        FieldType::Address if text.parse::<IpAddr>().ok()? == Ipv4Addr::UNSPECIFIED => None,
+        // Unlike the `ipnet` crate, Python refuses leading zeros.
+        FieldType::Network if text.split('/').next()?.parse::<IpAddr>().is_err() => None,
+        FieldType::Url if !is_url(text) => None,
+        FieldType::Country if !is_string || !text.bytes().all(|byte| byte.is_ascii_alphanumeric()) => None,
+        FieldType::Number if name == "accuracy" && !(0.0..=100.0).contains(&text.parse::<f64>().ok()?) => None,
 
         // These may need another spelling.
         FieldType::Domain => to_ascii_host_name(text).map(to_json),
@@ -365,10 +329,6 @@ fn harmonise_integer<'j>(name: &str, text: &str, json: &'j str) -> Option<Cow<'j
     };
     let number = parse_integer(text).filter(|number| range.contains(number))?;
     Some(if text.contains('.') { Cow::Owned(number.to_string()) } else { Cow::Borrowed(json) })
-}
-
-fn keep_json_if_valid(is_valid: bool, json: &str) -> Option<Cow<'_, str>> {
-    if is_valid { Some(Cow::Borrowed(json)) } else { None }
 }
 
 /// The lengths and patterns of IntelMQ's `harmonization.conf`. `name` is the last part of the key.

@@ -91,8 +91,18 @@ fn read_event_marking(event: &Value<'_>, warnings: &mut Vec<Warning>) -> Result<
 /// Reads an event's labels: `tlp`, tags, and restrictions in free-text fields.
 pub(super) fn read_event_labels(event: &Value<'_>, warnings: &mut Vec<Warning>) -> StatedHandling {
     let mut collector = LabelCollector::new("event", warnings);
-    collect_tlp_label(&mut collector, event);
-    collect_tag_labels(&mut collector, event);
+    if let Some(tlp) = event.get("tlp").filter(|tlp| tlp.raw != "null") {
+        match tlp.text() {
+            Some(colour) => collector.add_label(Label::from_colour(&colour), &colour),
+            None => collector.hold_as_malformed("tlp"),
+        }
+    }
+
+    match event.get(TAGS).filter(|tags| !is_empty_or_placeholder(tags)) {
+        Some(tags) if tags.is_array() => tags.members().for_each(|tag| collect_tag_and_role(&mut collector, &tag)),
+        Some(_) => collector.hold_as_malformed(TAGS),
+        None => {}
+    }
 
     for (key, field) in event.fields() {
         let is_free_text = key.starts_with("extra.") || matches!(key, "comment" | "event_description.text");
@@ -101,26 +111,6 @@ pub(super) fn read_event_labels(event: &Value<'_>, warnings: &mut Vec<Warning>) 
         }
     }
     collector.finish()
-}
-
-/// Reads an event's `tlp`. One that is not text holds the event for review.
-fn collect_tlp_label(collector: &mut LabelCollector<'_>, event: &Value<'_>) {
-    let Some(tlp) = event.get("tlp").filter(|tlp| tlp.raw != "null") else { return };
-    match tlp.text() {
-        Some(colour) => collector.add_label(Label::from_colour(&colour), &colour),
-        None => collector.hold_as_malformed("tlp"),
-    }
-}
-
-/// Reads an event's tags. If they are not a list, the event is held for review.
-fn collect_tag_labels(collector: &mut LabelCollector<'_>, event: &Value<'_>) {
-    let Some(tags) = event.get(TAGS).filter(|tags| !is_empty_or_placeholder(tags)) else { return };
-    if !tags.raw.starts_with('[') {
-        return collector.hold_as_malformed(TAGS);
-    }
-    for tag in tags.members() {
-        collect_tag_and_role(collector, &tag);
-    }
 }
 
 /// Reads the restrictions in a field that holds a text or a list of texts.

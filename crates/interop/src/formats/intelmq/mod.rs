@@ -262,22 +262,17 @@ fn rewrite_events(
             continue;
         }
 
-        written.push(write_event_with_fields(&event, &changed).into());
+        let mut writer = ObjectWriter::default();
+        for (key, value) in event.fields().filter(|(key, _)| changed.iter().all(|(other, _)| key != other)) {
+            writer.write_raw_field(key, value.raw);
+        }
+        for (key, json) in &changed {
+            writer.write_raw_field(key, json);
+        }
+        written.push(writer.finish().into());
         is_changed = true;
     }
     Ok(is_changed.then(|| written.join(",")))
-}
-
-/// Serialises an event with the `changed` keys and their JSON values, which become its last fields.
-fn write_event_with_fields(event: &Value<'_>, changed: &[(&str, String)]) -> String {
-    let mut writer = ObjectWriter::default();
-    for (key, value) in event.fields().filter(|(key, _)| changed.iter().all(|(other, _)| key != other)) {
-        writer.write_raw_field(key, value.raw);
-    }
-    for (key, json) in changed {
-        writer.write_raw_field(key, json);
-    }
-    writer.finish()
 }
 
 /// Returns the event's tags and `added`, as a JSON list.

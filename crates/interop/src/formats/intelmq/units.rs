@@ -119,7 +119,9 @@ pub(super) fn parse_batch(document: &Value<'_>) -> Result<ParsedObject, ParseErr
     let marking = labeller.derive_container_marking()?;
     let container = build_container_and_tag_units(document, batch.uuid, &marking, &mut units)?;
 
-    let warnings = add_batch_warnings(labeller.warnings, document, &batch);
+    let mut warnings = labeller.warnings;
+    warnings.extend(document.members_at(SKIPPED).map(|entry| skipped_event_warning(&entry)));
+    warnings.extend(batch.timestamp.is_none().then_some(Warning::NoVersion));
 
     // A batch is either a notification to a country about its victims, or ordinary intelligence from a feed.
     let (kind, source) = match batch.notify {
@@ -166,17 +168,6 @@ fn build_event_units(events: &Value<'_>, labeller: &mut EventLabeller<'_>) -> Re
     Ok(units)
 }
 
-/// Adds warnings for the events that were skipped on import, and for a missing timestamp.
-fn add_batch_warnings(mut warnings: Vec<Warning>, document: &Value<'_>, batch: &Batch) -> Vec<Warning> {
-    if let Some(skipped) = document.get(SKIPPED) {
-        warnings.extend(skipped.members().map(|entry| skipped_event_warning(&entry)));
-    }
-    if batch.timestamp.is_none() {
-        warnings.push(Warning::NoVersion);
-    }
-    warnings
-}
-
 /// Builds the unit with the batch's own fields. The batch's tags are appended to `units`.
 fn build_container_and_tag_units(
     document: &Value<'_>,
@@ -211,73 +202,46 @@ fn split_event(
     marking: &Marking,
     victim_marking: &Marking,
 ) -> Result<Vec<Unit>, ParseError> {
-    let mut splitter = EventSplitter::new(event, uuid, marking);
-    let mut path = vec![PathStep::Key(EVENTS.into()), PathStep::Uuid(uuid.0)];
+    let source = HostRole::from_event(event);
+    let is_victim_data = marking.identifier_role == Some(IdentifierRole::Victim);
+    let mut main =
+        Unit { uuid: Some(uuid), ..new_unit(UnitKind::Attribute, find_main_value_type(event, source), marking) };
+    let mut national = new_unit(UnitKind::Other, NATIONAL, marking);
+    let mut units = Vec::new();
+    let mut key_bytes = 0;
+
     for (key, value) in event.fields() {
-        path.push(PathStep::Key(key.into()));
-        splitter.add_field(&mut path, key, value)?;
-        path.pop();
-    }
-    Ok(splitter.into_units(victim_marking))
-}
-
-/// Sorts an event's fields into its main unit, the unit that stays in the country, and units of their own.
-struct EventSplitter<'m> {
-    source: HostRole,
-    marking: &'m Marking,
-    main: Unit,
-    national: Unit,
-    others: Vec<Unit>,
-    key_bytes: usize,
-}
-
-impl<'m> EventSplitter<'m> {
-    fn new(event: &Value<'_>, uuid: ObjectUuid, marking: &'m Marking) -> Self {
-        let source = HostRole::from_event(event);
-        let mut main = new_unit(UnitKind::Attribute, find_main_value_type(event, source), marking);
-        main.uuid = Some(uuid);
-        let national = new_unit(UnitKind::Other, NATIONAL, marking);
-        Self { source, marking, main, national, others: Vec::new(), key_bytes: 0 }
-    }
-
-    fn add_field(&mut self, path: &mut Path, key: &str, value: &Value<'_>) -> Result<(), ParseError> {
-        let is_victim_data = self.marking.identifier_role == Some(IdentifierRole::Victim);
-        if let Some(type_name) = self.find_secondary_indicator_type(key, value) {
+        let path = &mut vec![PathStep::Key(EVENTS.into()), PathStep::Uuid(uuid.0), PathStep::Key(key.into())];
+        let is_filled = !is_empty_or_placeholder(value);
+        if let Some(type_name) = misp_type_of_field(key, source)
+            && type_name != main.type_name
+            && source != HostRole::Victim
+            && is_filled
+        {
             // A separate indicator, so that a victim event naming the same server does not hold this value back.
-            let mut indicator = new_unit(UnitKind::Attribute, type_name, self.marking);
-            flatten_into_attributes(&mut indicator, path, value, &mut self.key_bytes)?;
-            self.others.push(indicator);
+            let mut indicator = new_unit(UnitKind::Attribute, type_name, marking);
+            flatten_into_attributes(&mut indicator, path, value, &mut key_bytes)?;
+            units.push(indicator);
         } else if key == TAGS && value.members().next().is_some() {
-            self.others.extend(build_tag_units(path, value, self.marking)?);
-        } else if !is_victim_data && must_stay_in_country(key, self.source) {
-            if key == "destination.ip" && !is_empty_or_placeholder(value) {
-                self.national.kind = UnitKind::Attribute;
-                self.national.type_name = TARGET.to_owned();
+            units.extend(build_tag_units(path, value, marking)?);
+        } else if !is_victim_data && must_stay_in_country(key, source) {
+            if key == "destination.ip" && is_filled {
+                national.kind = UnitKind::Attribute;
+                national.type_name = TARGET.to_owned();
             }
-            flatten_into_attributes(&mut self.national, path, value, &mut self.key_bytes)?;
+            flatten_into_attributes(&mut national, path, value, &mut key_bytes)?;
         } else {
-            flatten_into_attributes(&mut self.main, path, value, &mut self.key_bytes)?;
+            flatten_into_attributes(&mut main, path, value, &mut key_bytes)?;
         }
-        Ok(())
     }
 
-    /// Returns the type of a field that is an indicator beside the event's main value.
-    fn find_secondary_indicator_type(&self, key: &str, value: &Value<'_>) -> Option<&'static str> {
-        let type_name = misp_type_of_field(key, self.source)?;
-        (type_name != self.main.type_name && self.source != HostRole::Victim && !is_empty_or_placeholder(value))
-            .then_some(type_name)
+    if !national.attributes.is_empty() {
+        units.push(Unit { marking: marking.merge(victim_marking), ..national });
     }
-
-    fn into_units(self, victim_marking: &Marking) -> Vec<Unit> {
-        let mut units = self.others;
-        if !self.national.attributes.is_empty() {
-            units.push(Unit { marking: self.marking.merge(victim_marking), ..self.national });
-        }
-        if !self.main.attributes.is_empty() {
-            units.insert(0, self.main);
-        }
-        units
+    if !main.attributes.is_empty() {
+        units.insert(0, main);
     }
+    Ok(units)
 }
 
 /// Whether a field stays in the country even if its event is shared: attack targets, internal hosts, the raw record and its hash,
