@@ -89,7 +89,8 @@ impl Format for CsafFormat {
     fn amend(&self, document: Vec<u8>, amendments: &[Amendment]) -> Result<Vec<u8>, IntakeError> {
         let unreadable = |error: ParseError| IntakeError::new(error.to_string(), "export the advisory again");
         let mut amended = Vec::with_capacity(document.len());
-        for (advisory, amendment) in parse_advisories(&document).map_err(unreadable)?.iter().zip(amendments) {
+        let advisories = json::parse_sequence(&document).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+        for (advisory, amendment) in advisories.map_err(|error| unreadable(error.into()))?.iter().zip(amendments) {
             let head = Advisory::read(advisory).map_err(unreadable)?;
             match amendment.label {
                 Some(tlp) => amended.extend(add_tlp_label(advisory, head.standard, tlp)?),
@@ -127,10 +128,6 @@ impl Format for CsafFormat {
     fn losses(&self, view: &VerifiedView) -> Vec<Loss> {
         json::generalised_losses(view.units())
     }
-}
-
-fn parse_advisories(native: &[u8]) -> Result<Vec<Value<'_>>, ParseError> {
-    Ok(json::parse_sequence(native)?.collect::<Result<_, _>>()?)
 }
 
 /// Turns violations into an error that lists the first violation of each test before any repeats.
@@ -282,7 +279,7 @@ impl Advisory {
     }
 
     fn parse_document_metadata(head: &Value<'_>) -> Option<Self> {
-        let text = |parent: &Value<'_>, key: &str| Some(parent.get(key)?.text()?.into_owned());
+        let text = |parent: &Value<'_>, key: &str| parent.text_at(key).map(String::from);
         let tracking = head.get("tracking")?;
         let published = text(tracking, "initial_release_date")?;
         let updated = parse_timestamp(&text(tracking, "current_release_date")?)?;

@@ -220,19 +220,11 @@ pub fn write_labels(marking: &Marking, version: CsafVersion) -> WrittenLabels<Cs
         }
         CsafVersion::V2_1 => {
             let group = marking.groups.as_ref().filter(|groups| groups.len() == 1).and_then(|groups| groups.first());
-            (format_tlp_2_label(tlp), group.copied())
+            (tlp.label().trim_start_matches("TLP:"), group.copied())
         }
     };
     let text = [non_tlp_marking_tags(marking), marking.licences.iter().cloned().collect()].concat().join("\n");
     WrittenLabels { labels: CsafLabels { tlp: label, sharing_group, text }, losses }
-}
-
-const fn format_tlp_2_label(tlp: Tlp) -> &'static str {
-    match tlp {
-        Tlp::AmberStrict => "AMBER+STRICT",
-        Tlp::Clear => "CLEAR",
-        other => to_four_level_tlp(other),
-    }
 }
 
 #[cfg(test)]

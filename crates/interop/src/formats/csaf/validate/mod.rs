@@ -129,21 +129,13 @@ fn check_sharing_group(document: &LocatedValue<'_>, group: &LocatedValue<'_>, re
         "TLP:CLEAR requires the public sharing group (Max UUID)",
     );
 
-    check_reserved_group_name(group, "Public", is_public, report);
-    check_reserved_group_name(group, "No sharing allowed", is_nobody, report);
-}
-
-/// Checks that a group has a reserved `name` exactly if it has the id for which the name is reserved.
-fn check_reserved_group_name(
-    group: &LocatedValue<'_>,
-    name: &str,
-    has_reserved_id: bool,
-    report: &mut ValidationReport,
-) {
-    match (has_reserved_id, group.text_at_equals("name", name)) {
-        (false, true) => report.add_violation("6.1.40", group, format!("the name `{name}` is reserved")),
-        (true, false) => report.add_violation("6.1.41", group, format!("this group must have the name `{name}`")),
-        _ => {}
+    // Each reserved id has a reserved name.
+    for (name, has_id) in [("Public", is_public), ("No sharing allowed", is_nobody)] {
+        match (has_id, group.text_at_equals("name", name)) {
+            (false, true) => report.add_violation("6.1.40", group, format!("the name `{name}` is reserved")),
+            (true, false) => report.add_violation("6.1.41", group, format!("this group must have the name `{name}`")),
+            _ => {}
+        }
     }
 }
 
@@ -163,7 +155,12 @@ fn validate_and_get_release_time(root: &LocatedValue<'_>, report: &mut Validatio
     let is_draft = tracking.text_at_equals("status", "draft");
     let mut current = parse_version(&document_version)?;
 
-    check_draft_status(&current, &document_version, &tracking.get("status")?, is_draft, report);
+    // Only a draft may have version 0 or a pre-release version.
+    let status = tracking.get("status")?;
+    let is_released = current.major > 0 && current.pre.is_empty();
+    report.add_violation_unless(is_draft || is_released, "6.1.17", &status, "this version needs the status draft");
+    let is_allowed = is_draft || current.pre.is_empty();
+    report.add_violation_unless(is_allowed, "6.1.20", &document_version, "only a draft may have a pre-release version");
 
     // Revision numbers must rise with their dates.
     let mut history = check_and_sort_revisions(&tracking, &document_version, report)?;
@@ -184,21 +181,6 @@ fn validate_and_get_release_time(root: &LocatedValue<'_>, report: &mut Validatio
     );
 
     if is_draft { None } else { Some(newest.date) }
-}
-
-/// Checks that only a draft has version 0 or a pre-release version. Tests are named by their section of CSAF.
-fn check_draft_status(
-    version: &Version,
-    version_node: &LocatedValue<'_>,
-    status: &LocatedValue<'_>,
-    is_draft: bool,
-    report: &mut ValidationReport,
-) {
-    let is_unreleased = version.major == 0 || !version.pre.is_empty();
-    report.add_violation_unless(is_draft || !is_unreleased, "6.1.17", status, "this version needs the status draft");
-
-    let is_allowed = is_draft || version.pre.is_empty();
-    report.add_violation_unless(is_allowed, "6.1.20", version_node, "only a draft may have a pre-release version");
 }
 
 /// An entry of the revision history.
@@ -337,7 +319,9 @@ fn forbid_member(node: &LocatedValue<'_>, path: &str, test: &'static str, report
 
 /// Checks a vulnerability against the VEX profile, which demands a status and a statement for each product.
 fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, report: &mut ValidationReport) {
-    check_vex_status(vulnerability, report);
+    const STATUSES: [&str; 4] = ["fixed", "known_affected", "known_not_affected", "under_investigation"];
+    let has_status = STATUSES.iter().any(|status| vulnerability.has_path(&format!("product_status/{status}")));
+    report.add_violation_unless(has_status, "6.1.27.7", vulnerability, "lacks a VEX product status");
 
     // A product that is not affected needs a justification.
     let mut impacts = vulnerability.find_all("threats/*");
@@ -360,14 +344,6 @@ fn check_vex<'a>(vulnerability: &LocatedValue<'a>, tree: &ProductGroups<'a>, rep
     if !vulnerability.has_path("cve") {
         check_vulnerability_ids(vulnerability, tree, report);
     }
-}
-
-/// Checks that a vulnerability has at least one of the product statuses of VEX.
-fn check_vex_status(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
-    const STATUSES: [&str; 4] = ["fixed", "known_affected", "known_not_affected", "under_investigation"];
-    let has_status =
-        vulnerability.get("product_status").is_some_and(|all| STATUSES.iter().any(|status| all.has_path(status)));
-    report.add_violation_unless(has_status, "6.1.27.7", vulnerability, "lacks a VEX product status");
 }
 
 /// Checks that some ID applies to each product. An ID that names no product applies to all.

@@ -112,8 +112,11 @@ fn check_and_collect_product_ids<'a>(products: &[LocatedValue<'a>], report: &mut
         for id in product.find_all("product_id") {
             report.add_violation_unless(ids.insert(id.text()), "6.1.2", &id, "this product ID is already defined");
         }
-        if let Some(helper) = product.get("product_identification_helper") {
-            check_identification_helper(&helper, report);
+        let Some(helper) = product.get("product_identification_helper") else { continue };
+        check_package_urls(&helper, report);
+        check_hash_algorithms(&helper, report);
+        if report.is_csaf_2_1() {
+            check_one_wildcard_per_number(&helper, report);
         }
     }
     ids
@@ -234,15 +237,6 @@ fn is_version_constraint(constraint: &str) -> bool {
     let version = [">=", "<=", "!=", ">", "<", "="].iter().find_map(|sign| constraint.strip_prefix(sign));
     let version = version.unwrap_or(constraint);
     !version.is_empty() && !version.contains(|c: char| c.is_whitespace() || "<>=*/".contains(c))
-}
-
-/// Checks the package URLs, file hashes, and model, serial and stock numbers that identify a product.
-fn check_identification_helper(helper: &LocatedValue<'_>, report: &mut ValidationReport) {
-    check_package_urls(helper, report);
-    check_hash_algorithms(helper, report);
-    if report.is_csaf_2_1() {
-        check_one_wildcard_per_number(helper, report);
-    }
 }
 
 /// Checks that a product's package URLs are valid and name the same package.

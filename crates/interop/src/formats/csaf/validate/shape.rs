@@ -84,7 +84,11 @@ impl SchemaShape {
                     report.add_violation(test, node, format!("must be {description}"));
                 }
             }
-            Self::OneOf(choices) => check_value_among_choices(choices, test, node, report),
+            Self::OneOf(choices) => {
+                if !text.is_some_and(|text| choices.split(' ').any(|choice| choice == text)) {
+                    report.add_violation(test, node, format!("must be one of {}", choices.replace(' ', ", ")));
+                }
+            }
             Self::Boolean => {
                 report.add_violation_unless(matches!(node.value.raw, "true" | "false"), test, node, "must be a boolean")
             }
@@ -111,7 +115,11 @@ impl SchemaShape {
 
             // Violations inside this shape are reported under another test's name.
             Self::Test(test, shape) => shape.check(test, node, report),
-            Self::Branch => check_branch(test, node, report),
+            Self::Branch => {
+                BRANCH.check(test, node, report);
+                let message = "must have `category`, `name`, and `branches` or `product`";
+                report.add_violation_unless(node.members().count() <= 3, test, node, message);
+            }
         }
     }
 
@@ -121,26 +129,6 @@ impl SchemaShape {
         }
         list.items().for_each(|item| self.check(test, &item, report));
     }
-}
-
-/// Checks that a value is one of the space-separated `choices`.
-fn check_value_among_choices(
-    choices: &str,
-    test: &'static str,
-    node: &LocatedValue<'_>,
-    report: &mut ValidationReport,
-) {
-    let is_listed = node.value.text().is_some_and(|text| choices.split(' ').any(|choice| choice == text));
-    if !is_listed {
-        report.add_violation(test, node, format!("must be one of {}", choices.replace(' ', ", ")));
-    }
-}
-
-/// Checks a branch of the product tree, which has either further branches or a product.
-fn check_branch(test: &'static str, node: &LocatedValue<'_>, report: &mut ValidationReport) {
-    BRANCH.check(test, node, report);
-    let is_exclusive = node.members().count() <= 3;
-    report.add_violation_unless(is_exclusive, test, node, "must have `category`, `name`, and `branches` or `product`");
 }
 
 /// Reports each item of `list` that equals an earlier one.

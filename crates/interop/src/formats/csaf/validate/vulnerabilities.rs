@@ -68,11 +68,15 @@ pub(super) fn run_mandatory_vulnerability_tests<'a>(
         for cve in vulnerability.find_all("cve") {
             report.add_violation_unless(cves.insert(cve.text()), "6.1.23", &cve, "another vulnerability has this CVE");
         }
-        check_weaknesses(vulnerability, report);
+        for weakness in [vulnerability.find_all("cwe"), vulnerability.find_all("cwes/*")].concat() {
+            check_id_matches_name(&weakness, report);
+        }
 
         // Keep each product's status, such as "fixed", to compare it with the remediations below.
         let statuses = check_and_collect_statuses(vulnerability, report);
-        check_remediations_flags_and_involvements(vulnerability, tree, report);
+        check_statements_name_products(vulnerability, report);
+        check_one_flag_per_product(vulnerability, tree, report);
+        check_unique_involvements(vulnerability, report);
         check_metrics(vulnerability, report);
 
         // CSAF 2.1 added these tests.
@@ -81,13 +85,6 @@ pub(super) fn run_mandatory_vulnerability_tests<'a>(
             check_vulnerability_date_order(vulnerability, released, is_clear, report);
             check_ssvc_targets(vulnerability, &tracking_id, vulnerabilities.len(), report);
         }
-    }
-}
-
-/// Checks each CWE entry of a vulnerability.
-fn check_weaknesses(vulnerability: &LocatedValue<'_>, report: &mut ValidationReport) {
-    for weakness in vulnerability.find_all("cwe").iter().chain(&vulnerability.find_all("cwes/*")) {
-        check_id_matches_name(weakness, report);
     }
 }
 
@@ -125,19 +122,6 @@ fn check_and_collect_statuses<'a>(
         }
     }
     statuses
-}
-
-/// Checks three lists of a vulnerability in a CSAF advisory: remediations (what users can do), flags (why a product
-/// is not affected) and involvements (what each party has done). Each violation is reported under the number of its
-/// test in the standard. `tree` expands product groups to their products.
-fn check_remediations_flags_and_involvements<'a>(
-    vulnerability: &LocatedValue<'a>,
-    tree: &ProductGroups<'a>,
-    report: &mut ValidationReport,
-) {
-    check_statements_name_products(vulnerability, report);
-    check_one_flag_per_product(vulnerability, tree, report);
-    check_unique_involvements(vulnerability, report);
 }
 
 /// Checks that every remediation and flag says which products it is about.
@@ -319,10 +303,7 @@ fn check_vulnerability_date_order(
         ("6.1.52", "first_known_exploitation_dates/*/date", released),
         ("6.1.52", "first_known_exploitation_dates/*/exploitation_date", released),
     ];
-    for (test, path, latest) in tests {
-        if latest.is_none() {
-            continue;
-        }
+    for (test, path, latest) in tests.into_iter().filter(|(.., latest)| latest.is_some()) {
         for time in &vulnerability.find_all(path) {
             report.add_violation_unless(
                 parse_timestamp(&time.text()) <= latest,
@@ -464,25 +445,12 @@ fn validate_cvss_object(key: &str, object: &LocatedValue<'_>, report: &mut Valid
         check_property_matches_vector(object, &vector, (property, metric, values), report);
     }
 
-    check_modified_properties(object, &vector, base_properties, report);
-}
-
-/// Checks the modified form of each base metric: `attackVector` (AV) has `modifiedAttackVector` (MAV).
-fn check_modified_properties(
-    object: &LocatedValue<'_>,
-    vector: &str,
-    base_properties: &[CvssProperty],
-    report: &mut ValidationReport,
-) {
+    // Each base metric has a modified form: `attackVector` (AV) has `modifiedAttackVector` (MAV).
     for (property, metric, values) in base_properties {
         let (initial, rest) = property.split_at(1);
-        let modified = format!("modified{}{rest}", initial.to_uppercase());
-        check_property_matches_vector(
-            object,
-            vector,
-            (&modified, &format!("M{metric}"), &format!("{values} NOT_DEFINED")),
-            report,
-        );
+        let property = format!("modified{}{rest}", initial.to_uppercase());
+        let (metric, values) = (format!("M{metric}"), format!("{values} NOT_DEFINED"));
+        check_property_matches_vector(object, &vector, (&property, &metric, &values), report);
     }
 }
 
