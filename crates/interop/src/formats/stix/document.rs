@@ -166,9 +166,7 @@ impl<'v, 'a> StixDocument<'v, 'a> {
                 if let Some(object) = added {
                     objects.extend([",", object]);
                 }
-                let mut bundle = ObjectEditor::from_object(self.content);
-                bundle.set(OBJECTS, format!("[{objects}]"));
-                bundle.finish()
+                replace_member(self.content, OBJECTS, format!("[{objects}]"))
             }
         }
     }
@@ -264,6 +262,13 @@ impl<'v> ObjectEditor<'v> {
         }
         out + "}"
     }
+}
+
+/// The JSON of an object with one member set to `json`.
+pub(super) fn replace_member(object: &Value<'_>, key: &str, json: String) -> String {
+    let mut editor = ObjectEditor::from_object(object);
+    editor.set(key, json);
+    editor.finish()
 }
 
 pub(super) fn read_string_list<'a>(object: &Value<'a>, key: &str) -> Vec<Cow<'a, str>> {

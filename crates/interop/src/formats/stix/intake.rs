@@ -7,7 +7,9 @@ use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{IdentifierRole, Tlp};
 use jiff::Timestamp;
 
-use super::document::{DocumentHeader, ObjectEditor, OutsideObject, OutsideObjects, StixDocument, read_string_list};
+use super::document::{
+    DocumentHeader, ObjectEditor, OutsideObject, OutsideObjects, StixDocument, read_string_list, replace_member,
+};
 use super::marking_analysis::MarkingAnalysis;
 use super::marking_definitions::{render_tlp_definition, tlp_marking_ref};
 use super::object_analysis::ObjectAnalysis;
@@ -235,9 +237,7 @@ fn append_to_list(object: &Value<'_>, key: &str, added: &str) -> String {
     let known = read_string_list(object, key);
     let others = known.iter().map(|known| &**known).filter(|known| *known != added);
 
-    let mut edited = ObjectEditor::from_object(object);
-    edited.set(key, serde_json::Value::from_iter(others.chain([added])).to_string());
-    edited.finish()
+    replace_member(object, key, serde_json::Value::from_iter(others.chain([added])).to_string())
 }
 
 fn for_each_document(
@@ -299,13 +299,6 @@ struct ValidationResults {
     has_content: bool,
 }
 
-/// Whether the invalid objects of a document can be left out.
-enum SkipVerdict {
-    Safe,
-    /// The skipped object with this index could restrict others.
-    CouldRestrict(usize),
-}
-
 /// Lets a STIX document be published although some of its objects are invalid. An object whose only fault is how
 /// its times are written is repaired. Other invalid ones move to `header`, the hub's own notes on the document,
 /// where they are not published. Returns the JSON that remains, or `None` if all objects were valid.
@@ -335,8 +328,7 @@ fn repair_or_skip_invalid_objects(
     // Skipping an object, such as a TLP:RED report, must never let the others be shared more widely. Record the
     // skipped ones in the header, and refuse the file if that could happen.
     header.other = vec![(MEMBER.to_owned(), format!("[{}]", header_entries.join(",")))];
-    let verdict = assess_whether_skipping_is_safe(header, &valid).ok_or(first_fault)?;
-    if let SkipVerdict::CouldRestrict(index) = verdict
+    if let Some(index) = find_restricting_skipped_object(header, &valid).map_err(|_| first_fault)?
         && let Some((offset, cause)) = faults.get(index)
     {
         return Err((*offset, format!("{cause}; it is not skipped, because it could restrict other objects")));
@@ -428,23 +420,20 @@ fn repair_timestamps(object: &Value<'_>) -> Option<String> {
 }
 
 /// Looks for a skipped object that is a marking definition, a victim, or stricter than a valid object. Skipping it would stop the
-/// detectors from finding its values elsewhere. `None` if the document is unreadable.
-fn assess_whether_skipping_is_safe(header: &DocumentHeader, valid: &str) -> Option<SkipVerdict> {
+/// detectors from finding its values elsewhere.
+fn find_restricting_skipped_object(header: &DocumentHeader, valid: &str) -> Result<Option<usize>, ParseError> {
     let mut native = Vec::new();
     header.append_document_with_header(&mut native, valid);
-    let value = json::parse_large(&native).ok()?;
-    let document = StixDocument::from_json(&value).ok()?;
+    let value = json::parse_large(&native)?;
+    let document = StixDocument::from_json(&value)?;
     let outside = OutsideObjects::from_header(&document);
-    let analysis = MarkingAnalysis::from_document(&document, &outside, &[]).ok()?;
+    let analysis = MarkingAnalysis::from_document(&document, &outside, &[])?;
 
     let content = analysis.own_objects().iter().filter(|facts| !facts.is_marking_or_extension_definition());
-    let widest = content.map(|facts| restricting_tlp(&facts.marking)).min()?;
+    let widest = content.map(|facts| restricting_tlp(&facts.marking)).min().flatten();
     let mut skipped = analysis.outside_objects().iter().zip(&outside.objects);
 
-    match skipped.position(|(facts, object)| could_restrict_others(facts, &object.value, widest)) {
-        Some(index) => Some(SkipVerdict::CouldRestrict(index)),
-        None => Some(SkipVerdict::Safe),
-    }
+    Ok(skipped.position(|(facts, object)| could_restrict_others(facts, &object.value, widest)))
 }
 
 /// `widest` is the restriction of the least restricted valid object.

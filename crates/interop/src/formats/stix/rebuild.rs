@@ -6,7 +6,7 @@ use cresset_protocol::object::cti::{PathStep, UnitKind};
 use cresset_protocol::object::marking::{HandlingRules, Marking, Pap, Tlp};
 use cresset_protocol::object::view::VerifiedView;
 
-use super::document::{DocumentShape, OBJECTS, ObjectEditor, read_string_list};
+use super::document::{DocumentShape, OBJECTS, ObjectEditor, read_string_list, replace_member};
 use super::marking_definitions::{MarkingDefinitions, build_statement_marking, tlp_for_definition_id, tlp_marking_ref};
 use super::object_markings::{self, Step, add_limits};
 use super::units::{CREATOR, REFERENCE};
@@ -14,7 +14,7 @@ use super::validate::{InvalidStixObject, is_essential_property, is_observable, v
 use crate::formats::format::{Loss, RebuildError};
 use crate::formats::signs::FIELD;
 use crate::values::json::{self, DocumentBuilder, Value, is_derived, keys, quote_json_string};
-use crate::values::labelling::choose_tlp_to_write;
+use crate::values::labelling::{choose_tlp_to_write, escape_for_display};
 
 const WITHHELD: &str = "(withheld)";
 
@@ -56,16 +56,17 @@ pub(crate) fn rebuild_and_visit_valid_objects(
         }
 
         // Add the PAP:RED label where it is needed. Each edit gives new text, which is parsed again.
-        let labelled = match &mut labeller {
-            Some(labeller) => labeller.add_red_pap_if_missing(&object, marking, &granular_marking_refs(&object)),
-            None => None,
-        };
+        let labelled = labeller.as_mut().and_then(|labeller| labeller.add_red_pap_if_missing(&object, marking));
         if let Some(text) = &labelled {
             object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
         }
 
-        if validate_or_count_loss(&object, &mut invalid_counts) {
+        // Earlier releases accepted patterns of any size, so pass them through unparsed.
+        if matches!(validate(&object), Ok(()) | Err(InvalidStixObject::PatternTooLarge(_))) {
             visit(&object, member.marking);
+        } else if let Some(type_name) = object.text_at("type") {
+            // A withheld creator has no type. Reporting its loss would reveal its existence.
+            *invalid_counts.entry(escape_for_display(&type_name)).or_default() += 1;
         }
         Ok(())
     })?;
@@ -78,20 +79,6 @@ pub(crate) fn rebuild_and_visit_valid_objects(
     let describe =
         |(type_name, count)| Loss { what: format!("`{type_name}` ({count}): a required property is withheld") };
     Ok(invalid_counts.into_iter().map(describe).collect())
-}
-
-/// Returns whether an object can be served. If not, it is counted under its type.
-fn validate_or_count_loss(object: &Value<'_>, invalid_counts: &mut BTreeMap<String, usize>) -> bool {
-    // Earlier releases accepted patterns of any size, so pass them through unparsed.
-    if matches!(validate(object), Ok(()) | Err(InvalidStixObject::PatternTooLarge(_))) {
-        return true;
-    }
-
-    // A withheld creator has no type. Reporting its loss would reveal its existence.
-    if let Some(type_name) = object.text_at("type") {
-        *invalid_counts.entry(crate::values::labelling::escape_for_display(&type_name)).or_default() += 1;
-    }
-    false
 }
 
 /// Rebuilds the document of a view. A complete copy is identical to what was published.
@@ -123,14 +110,13 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
         return Ok(format!("[{objects}]").into_bytes());
     }
 
-    let empty_bundle_json = rebuild_empty_bundle(view)?;
-    let empty_bundle = json::parse(&empty_bundle_json).map_err(RebuildError::Value)?;
-    let mut bundle = ObjectEditor::from_object(&empty_bundle);
     // STIX has no empty lists.
-    if count > 0 {
-        bundle.set(OBJECTS, format!("[{objects}]"));
+    let bundle = rebuild_empty_bundle(view)?;
+    if count == 0 {
+        return Ok(bundle);
     }
-    Ok(bundle.finish().into_bytes())
+    Ok(replace_member(&json::parse(&bundle).map_err(RebuildError::Value)?, OBJECTS, format!("[{objects}]"))
+        .into_bytes())
 }
 
 /// The bundle without its objects.
@@ -176,15 +162,29 @@ fn repair_and_relabel_object(
     defaults: DefaultTlpMode,
 ) -> Option<String> {
     let type_name = object.text_at("type")?;
-    let mut changes = Vec::new();
+    let mut editor = ObjectEditor::from_object(object);
     let mut granular = granular_marking_refs(object);
 
     // Put placeholders where required properties were removed, and fix the granular (per-property) markings that
     // point at removed ones.
     if !is_full {
-        changes = list_placeholders(object, &type_name)?;
-        if let Some(list) = object.get("granular_markings") {
-            changes.push(("granular_markings", repair_granular_markings(object, list, &mut granular)));
+        for key in ["name", "content"].into_iter().filter(|key| needs_placeholder(object, &type_name, key)) {
+            editor.set(key, quote_json_string(WITHHELD));
+        }
+
+        // STIX forbids an empty report, so one whose members are all withheld refers to itself.
+        if matches!(&*type_name, "report" | "grouping") && object.get("object_refs").is_none() {
+            editor.set("object_refs", format!("[{}]", object.get("id")?.raw));
+        }
+
+        let entries = object.members_at("granular_markings");
+        let (ids, entries): (Vec<_>, Vec<_>) =
+            entries.filter_map(|entry| adjust_selectors_after_redaction(object, &entry)).unzip();
+        granular = ids.into_iter().flatten().collect();
+        if entries.is_empty() {
+            editor.remove("granular_markings");
+        } else {
+            editor.set("granular_markings", format!("[{}]", entries.join(",")));
         }
     }
 
@@ -192,50 +192,9 @@ fn repair_and_relabel_object(
     let needs_label =
         type_name != "marking-definition" && (defaults == DefaultTlpMode::Written || !marking.tlp_is_default);
     if needs_label && let Some(references) = tighten_marking_refs(object, &type_name, marking, &granular) {
-        changes.push(("object_marking_refs", Some(references)));
+        editor.set("object_marking_refs", references);
     }
-
-    if changes.is_empty() {
-        return None;
-    }
-    let mut editor = ObjectEditor::from_object(object);
-    for (key, value) in changes {
-        match value {
-            Some(value) => editor.set(key, value),
-            None => editor.remove(key),
-        }
-    }
-    Some(editor.finish())
-}
-
-/// A key with its new JSON, or with `None` to remove it.
-type PropertyChange = (&'static str, Option<String>);
-
-/// Lists stand-ins for the required properties that are withheld. `None` for an empty report without an id.
-fn list_placeholders(object: &Value<'_>, type_name: &str) -> Option<Vec<PropertyChange>> {
-    let mut changes = Vec::new();
-    for key in ["name", "content"] {
-        if needs_placeholder(object, type_name, key) {
-            changes.push((key, Some(quote_json_string(WITHHELD))));
-        }
-    }
-
-    // STIX forbids an empty report, so one whose members are all withheld refers to itself.
-    if matches!(type_name, "report" | "grouping") && object.get("object_refs").is_none() {
-        changes.push(("object_refs", Some(format!("[{}]", object.get("id")?.raw))));
-    }
-    Some(changes)
-}
-
-/// Returns the list of the granular markings that still select something, and sets `granular` to their definitions.
-fn repair_granular_markings(object: &Value<'_>, list: &Value<'_>, granular: &mut Vec<String>) -> Option<String> {
-    granular.clear();
-    let mut entries = Vec::new();
-    for (definition_id, entry) in list.members().filter_map(|entry| adjust_selectors_after_redaction(object, &entry)) {
-        granular.extend(definition_id);
-        entries.push(entry);
-    }
-    if entries.is_empty() { None } else { Some(format!("[{}]", entries.join(","))) }
+    Some(editor.finish()).filter(|text| text != object.raw)
 }
 
 /// Whether an object lacks the property `key`, although STIX requires it. Malware needs a name only if it is a family.
@@ -261,9 +220,8 @@ fn adjust_selectors_after_redaction(object: &Value<'_>, entry: &Value<'_>) -> Op
     });
     let remaining = Vec::from_iter(BTreeSet::from_iter(remaining));
 
-    let mut edited = ObjectEditor::from_object(entry);
-    edited.set("selectors", format!("[{}]", remaining.join(",")));
-    (!remaining.is_empty()).then(|| (entry.text_at("marking_ref").map(Into::into), edited.finish()))
+    let edited = replace_member(entry, "selectors", format!("[{}]", remaining.join(",")));
+    (!remaining.is_empty()).then(|| (entry.text_at("marking_ref").map(Into::into), edited))
 }
 
 /// New `object_marking_refs` with the effective TLP, if the object's own markings are less strict.
@@ -310,8 +268,8 @@ impl RedPapLabeller {
         Ok(Some(Self { known, ids, definition: build_statement_marking(Pap::Red.label()), widest: None }))
     }
 
-    /// The object with the label, or `None` if it needs none. `granular` are the definitions that mark its properties.
-    fn add_red_pap_if_missing(&mut self, object: &Value<'_>, marking: &Marking, granular: &[String]) -> Option<String> {
+    /// The object with the label, or `None` if it needs none.
+    fn add_red_pap_if_missing(&mut self, object: &Value<'_>, marking: &Marking) -> Option<String> {
         if marking.pap != Pap::Red || object.has_text("type", "marking-definition") {
             return None;
         }
@@ -319,7 +277,7 @@ impl RedPapLabeller {
             read_string_list(object, "object_marking_refs").into_iter().map(Into::into).collect();
         if references
             .iter()
-            .chain(granular)
+            .chain(&granular_marking_refs(object))
             .any(|id| self.known.resolve_and_track_unreadable(id, &mut Vec::new()).pap == Some(Pap::Red))
         {
             return None;
@@ -330,9 +288,7 @@ impl RedPapLabeller {
         }
         references.push(self.definition_id()?.to_owned());
 
-        let mut edited = ObjectEditor::from_object(object);
-        edited.set("object_marking_refs", serde_json::json!(references).to_string());
-        Some(edited.finish())
+        Some(replace_member(object, "object_marking_refs", serde_json::json!(references).to_string()))
     }
 
     /// The label's definition and the marking to serve it under, if it was used and the view lacks it.
