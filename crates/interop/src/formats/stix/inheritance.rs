@@ -14,7 +14,7 @@ use crate::formats::format::ParseError;
 use crate::values::labelling::StatedHandling;
 
 /// Maximum average number of propagations per reference. Real documents have few distinct markings.
-const PASSES_MAX: usize = 64;
+pub(super) const PASSES_MAX: usize = 64;
 
 /// Types that describe the attacker. They are meant to be shared, and identify no victim or source.
 #[rustfmt::skip] // A table.
@@ -256,8 +256,9 @@ impl InheritanceGraph {
                 passes += 1;
                 let Some(member_labels) = labels.get_mut(edge.to) else { continue };
 
-                // If the member becomes stricter, its own members must be visited again.
-                if let Some(merged) = Self::tighten_member_labels(member_labels, &container_labels) {
+                // A member inherits all but the identifier role. If it becomes stricter, its own members are visited again.
+                let merged = StatedHandling { role: member_labels.role, ..member_labels.merge(&container_labels) };
+                if merged != **member_labels {
                     *member_labels = intern(&merged)?;
                     queue.push_unless_queued(edge.to);
                 }
@@ -269,12 +270,6 @@ impl InheritanceGraph {
             }
         }
         Ok(labels)
-    }
-
-    /// Adds a container's labels, except its identifier role, to those of a member. `None` if that changes nothing.
-    fn tighten_member_labels(member: &StatedHandling, container: &StatedHandling) -> Option<StatedHandling> {
-        let merged = StatedHandling { role: member.role, ..member.merge(container) };
-        if merged == *member { None } else { Some(merged) }
     }
 
     /// Gives each authoring organisation the marking of its least restricted labelled report, so that they are shared together.

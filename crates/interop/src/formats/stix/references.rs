@@ -11,16 +11,13 @@ use cresset_protocol::object::marking::Marking;
 use cresset_protocol::object::units::Units;
 use jiff::Timestamp;
 
-use super::inheritance::VertexQueue;
+use super::inheritance::{PASSES_MAX, VertexQueue};
 use super::object_markings::{merge_strictest, unrestricted_marking};
 use super::units::REFERENCE;
 use super::validate::UUID_CHARS;
 use crate::formats::format::ParseError;
 use crate::values::fields::text;
 use crate::values::json::{is_derived, keys};
-
-/// Maximum average number of propagations per reference. Real documents have few distinct markings.
-const PASSES_MAX: usize = 64;
 
 /// The last three letters of an id's type, and its UUID. In free text, the start of the type cannot be determined.
 pub(super) type IdSuffix = ([u8; 3], ObjectUuid);
@@ -182,7 +179,10 @@ fn propagate_markings(markings: &mut [Marking], edges: &[(usize, usize)]) -> Res
             let Some(target) = markings.get_mut(to) else { continue };
 
             // If the target becomes stricter, its own edges must be followed again.
-            if tighten_marking(target, &source)? {
+            let merged = merge_strictest(target, &source);
+            if merged != *target {
+                merged.check_limits()?;
+                *target = if merged == source { source.clone() } else { merged };
                 has_changed = true;
                 queue.push_unless_queued(to);
             }
@@ -202,18 +202,6 @@ fn list_successor_nodes(edges: &[(usize, usize)], from: usize) -> impl Iterator<
     edges.get(first..).unwrap_or_default().iter().take_while(move |edge| edge.0 == from).map(|edge| edge.1)
 }
 
-/// Makes `target` at least as strict as `source`, and returns whether it changed.
-fn tighten_marking(target: &mut Marking, source: &Marking) -> Result<bool, ParseError> {
-    let merged = merge_strictest(target, source);
-    if merged == *target {
-        return Ok(false);
-    }
-
-    merged.check_limits()?;
-    *target = if merged == *source { source.clone() } else { merged };
-    Ok(true)
-}
-
 /// The id of the object whose main unit this is.
 pub(super) fn read_own_id(unit: &Unit) -> Option<IdSuffix> {
     read_id_property(unit, "id")
@@ -226,9 +214,13 @@ fn read_id_property(unit: &Unit, key: &str) -> Option<IdSuffix> {
 }
 
 /// A property of the object itself, if this unit holds it.
-fn read_property_text<'u>(unit: &'u Unit, name: &str) -> Option<Cow<'u, str>> {
+pub(super) fn find_property_field<'u>(unit: &'u Unit, name: &str) -> Option<&'u Attribute> {
     let has_name = |field: &&Attribute| matches!(field.path.as_slice(), [_, PathStep::Uuid(_) | PathStep::Ordinal(_), PathStep::Key(key)] if key == name);
-    text(unit.attributes.iter().find(has_name)?)
+    unit.attributes.iter().find(has_name)
+}
+
+pub(super) fn read_property_text<'u>(unit: &'u Unit, name: &str) -> Option<Cow<'u, str>> {
+    text(find_property_field(unit, name)?)
 }
 
 /// The ids in a field, and in its keys: extensions are named by the ids of their definitions.

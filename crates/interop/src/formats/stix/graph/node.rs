@@ -3,7 +3,6 @@
 //! A stored object's explicit marking is read from its text, because the stored marking includes inherited
 //! restrictions.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use std::sync::{LazyLock, OnceLock};
@@ -20,7 +19,7 @@ use crate::formats::stix::document::{OBJECTS, ObjectEditor, read_string_list};
 use crate::formats::stix::marking_definitions::{MarkingDefinitions, tlp_marking_ref};
 use crate::formats::stix::object_analysis::read_role_from_labels;
 use crate::formats::stix::object_markings::ObjectMarkings;
-use crate::formats::stix::references::for_each_id;
+use crate::formats::stix::references::{find_property_field, for_each_id, read_property_text};
 use crate::formats::stix::units::REFERENCE;
 use crate::formats::stix::validate::{UUID_CHARS, is_observable, split_id};
 use crate::formats::stix::{STIX_MEDIA_TYPE, StixFormat, is_well_known, tlp_for_definition_id};
@@ -353,15 +352,6 @@ pub(super) fn original_fields(unit: &Unit) -> impl Iterator<Item = &Attribute> {
 /// Whether a unit is a value that was taken from a pattern or an observable.
 pub(super) fn is_extracted_value_unit(unit: &Unit) -> bool {
     unit.kind == UnitKind::Attribute
-}
-
-fn find_property_field<'u>(unit: &'u Unit, key: &str) -> Option<&'u Attribute> {
-    let has_key = |field: &Attribute| matches!(field.path.as_slice(), [_, _, PathStep::Key(last)] if last == key);
-    unit.attributes.iter().find(|field| has_key(field) && !is_derived(field))
-}
-
-fn read_property_text<'u>(unit: &'u Unit, key: &str) -> Option<Cow<'u, str>> {
-    text(find_property_field(unit, key)?)
 }
 
 /// The roles in which a document refers to ids, whether or not it contains their objects.
