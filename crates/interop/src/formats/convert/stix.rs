@@ -110,14 +110,14 @@ fn convert_misp_event(view: VerifiedView, losses: Vec<Loss>) -> Result<StixObjec
     let mut converter = EventConverter::default();
     let mut objects = Vec::new();
     let mut last_portion = None;
-    losses.into_iter().for_each(|loss| converter.add_loss(loss.what));
+    converter.losses.extend(losses.into_iter().map(|loss| loss.what));
     let to_stix_object = |object: &Value| StixObject::from_value(object, markings.find_marking(object));
     for portion in portions.iter() {
         let portion = last_portion.insert(portion?);
         objects.extend(converter.add(portion).iter().map(to_stix_object));
     }
 
-    let losses = converter.losses().map(|what| Loss { what: what.clone() }).collect();
+    let losses = converter.losses.iter().map(|what| Loss { what: what.clone() }).collect();
     let end = last_portion.map_or_default(|portion| converter.finish(&portion));
     objects.extend(end.results.iter().flatten().chain(&end.shared).map(to_stix_object));
     Ok(StixObjects { objects, losses })

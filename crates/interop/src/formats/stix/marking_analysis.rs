@@ -10,7 +10,7 @@ use cresset_protocol::object::units::Units;
 use jiff::Timestamp;
 
 use super::document::{DocumentShape, OutsideObjects, StixDocument};
-use super::inheritance::{InheritanceGraph, InheritanceNode, InheritanceResult};
+use super::inheritance::{InheritanceGraph, InheritanceNode};
 use super::links::ReferenceKind;
 use super::marking_definitions;
 use super::marking_definitions::{is_well_known, tlp_for_definition_id};
@@ -220,7 +220,14 @@ impl<'a> MarkingAnalysis<'a> {
                 continue;
             }
 
-            let raised_floor = inherit_marking(object, outcome, markings)?;
+            let mut stated = match &outcome.inherited {
+                Some(inherited) => object.stated.merge(inherited),
+                None => StatedHandling::clone(&object.stated),
+            };
+            let raised_floor = outcome.floor.filter(|_| outcome.floor > stated.tlp.max(stated.floor));
+            stated.floor = stated.floor.max(outcome.floor);
+            object.floor = stated.floor.max(stated.tlp);
+            (object.stated, object.marking) = markings.intern(&stated)?;
 
             // Tell the publisher if an object of the document becomes stricter only because of what refers to it.
             let can_warn = position < self.own && self.warnings.len() < WARNINGS_MAX;
@@ -270,14 +277,12 @@ impl<'a> MarkingAnalysis<'a> {
     /// Applies imposed markings. Skips unlabelled definitions, and uses only the identifier role of a default marking.
     fn apply_imposed_markings(&mut self) {
         for facts in self.objects.iter_mut().filter(|facts| !facts.is_unlabelled_definition()) {
-            facts.marking = match &facts.imposed {
-                Some(imposed) if !imposed.tlp_is_default => merge_strictest(&facts.marking, imposed),
-                Some(imposed) => match imposed.identifier_role {
-                    Some(role) => add_identifier_role_to_marking(&facts.marking, role),
-                    None => continue,
-                },
-                None => continue,
-            };
+            let Some(imposed) = &facts.imposed else { continue };
+            if !imposed.tlp_is_default {
+                facts.marking = merge_strictest(&facts.marking, imposed);
+            } else if let Some(role) = imposed.identifier_role {
+                facts.marking = add_identifier_role_to_marking(&facts.marking, role);
+            }
         }
     }
 
@@ -351,25 +356,6 @@ impl<'a> MarkingAnalysis<'a> {
 
 fn is_indicator_or_container(object: &ObjectAnalysis<'_>) -> bool {
     matches!(object.type_name(), "indicator" | "report" | "grouping")
-}
-
-/// Adds to an object the labels of its containers, and the minimum TLP that referring objects require. Returns that
-/// minimum if it is stricter than those labels and the object's own.
-fn inherit_marking(
-    object: &mut ObjectAnalysis<'_>,
-    outcome: &InheritanceResult,
-    markings: &mut StatedMarkingCache,
-) -> Result<Option<Tlp>, ParseError> {
-    let mut stated = match &outcome.inherited {
-        Some(inherited) => object.stated.merge(inherited),
-        None => StatedHandling::clone(&object.stated),
-    };
-    let raised_floor = if outcome.floor > stated.tlp.max(stated.floor) { outcome.floor } else { None };
-
-    stated.floor = stated.floor.max(outcome.floor);
-    object.floor = stated.floor.max(stated.tlp);
-    (object.stated, object.marking) = markings.intern(&stated)?;
-    Ok(raised_floor)
 }
 
 /// Maximum number of stored versions compared for each reference.

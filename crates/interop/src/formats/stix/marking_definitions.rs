@@ -305,11 +305,14 @@ fn read_definition(definition: &Value<'_>, id: &str, warnings: &mut Vec<Warning>
     // The name, the content and the extensions can each state labels.
     let name = definition.text_at("name").unwrap_or_default();
     collect_name_label(definition, &name, &mut labels);
-    collect_opencti_label(definition, &mut labels);
-    let is_content_understood = match definition.text_at("definition_type") {
-        Some(kind) => try_collect_content_labels(definition, &kind, &name, &mut labels),
-        None => false,
-    };
+    match definition.get(OPENCTI_LABEL).map(Value::text) {
+        Some(Some(label)) => labels.add_label_or_terms(&label),
+        Some(None) => labels.hold_as_malformed(OPENCTI_LABEL),
+        None => {}
+    }
+    let kind = definition.text_at("definition_type");
+    let is_content_understood =
+        kind.is_some_and(|kind| try_collect_content_labels(definition, &kind, &name, &mut labels));
 
     // Read every extension but OpenCTI's. This stays `None` if there is none.
     let mut are_extensions_understood = None;
@@ -334,15 +337,6 @@ fn collect_name_label(definition: &Value<'_>, name: &str, labels: &mut LabelColl
         labels.add_label(label, name);
     } else if definition.get("definition").is_some() && needs_review(signs::in_text(name)) {
         labels.add_label(Label::Held(HeldReason::UnknownLabel), name);
-    }
-}
-
-/// OpenCTI puts labels that STIX cannot define into a property of its own.
-fn collect_opencti_label(definition: &Value<'_>, labels: &mut LabelCollector<'_>) {
-    let Some(property) = definition.get(OPENCTI_LABEL) else { return };
-    match property.text() {
-        Some(label) => labels.add_label_or_terms(&label),
-        None => labels.hold_as_malformed(OPENCTI_LABEL),
     }
 }
 
@@ -381,11 +375,6 @@ fn collect_statement_labels(text: &str, labels: &mut LabelCollector<'_>) {
     if !is_prose {
         return labels.add_label_or_terms(text);
     }
-    add_terms_of_use(text, signs, labels);
-}
-
-/// Adds a text as terms of use, with the restrictions that its `signs` imply.
-fn add_terms_of_use(text: &str, signs: RestrictionSigns, labels: &mut LabelCollector<'_>) {
     let is_unclear = needs_review(signs);
     let floor = if is_unclear { None } else { signs.suspected };
     let mut handling = StatedHandling { floor, ..StatedHandling::default() };

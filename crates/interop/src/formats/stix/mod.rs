@@ -71,13 +71,9 @@ pub(crate) fn read_document_markings(document: &Value<'_>) -> Result<MarkedDocum
 
     // A single object's marking is that of its document. A bundle has none of its own.
     let is_single_object = matches!(objects, [object] if std::ptr::eq(object, document));
-    let mut result = MarkedDocument {
-        format: "STIX",
-        name: if is_single_object { escaped_id_or_type(document) } else { format!("bundle of {}", objects.len()) },
-        marking: None,
-        elements: Vec::new(),
-        warnings: Vec::new(),
-    };
+    let name = if is_single_object { escaped_id_or_type(document) } else { format!("bundle of {}", objects.len()) };
+    let mut marking = None;
+    let mut elements = Vec::new();
 
     for object in objects {
         let name = escaped_id_or_type(object);
@@ -86,20 +82,19 @@ pub(crate) fn read_document_markings(document: &Value<'_>) -> Result<MarkedDocum
         // The empty path selects the object as a whole.
         let whole = markings.marking_at(&[])?;
         if is_single_object {
-            result.marking = Some(whole);
+            marking = Some(whole);
         } else {
-            result.elements.push(MarkedElement { name: name.clone(), marking: whole });
+            elements.push(MarkedElement { name: name.clone(), marking: whole });
         }
 
         // Each property with a granular marking is an element too.
         for selector in markings.parts.keys().filter(|selector| !selector.is_empty()) {
             let name = format!("{name} {}", escape_for_display(&object_markings::format_selector(selector)));
-            result.elements.push(MarkedElement { name, marking: markings.marking_at(selector)? });
+            elements.push(MarkedElement { name, marking: markings.marking_at(selector)? });
         }
     }
 
-    result.warnings = warnings;
-    Ok(result)
+    Ok(MarkedDocument { format: "STIX", name, marking, elements, warnings })
 }
 
 fn extract_stix_objects<'d, 'a>(document: &'d Value<'a>) -> Result<&'d [Value<'a>], ParseError> {

@@ -50,7 +50,18 @@ pub(super) fn split_document(
     let empty_bundle_json = format!(r#"{{"type":"bundle","id":"bundle--{}"}}"#, uuid.hyphenated());
     let empty_bundle = json::parse(empty_bundle_json.as_bytes())?;
     let bundle = document.bundle().unwrap_or(&empty_bundle);
-    let members = list_bundle_members(bundle, document, metadata.creator.as_ref())?;
+    let objects = match document.object_array() {
+        Some(list) => list.clone(),
+        None => Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) },
+    };
+
+    // The hub sets the member that names the creator, so a submitted one is dropped. The objects come last.
+    let other_members = bundle.fields().filter(|(key, _)| ![OBJECTS, CREATOR].contains(key));
+    let mut members: Vec<_> = other_members.map(|(key, value)| (Cow::Borrowed(key), value.clone())).collect();
+    if let Some(creator) = &metadata.creator {
+        members.push((CREATOR.into(), json::parse(creator.json.as_bytes())?));
+    }
+    members.push((OBJECTS.into(), objects));
 
     let rule = StixSplitRule { uuid, analysis, objects: analysis.own_objects(), metadata: Some(&metadata) };
 
@@ -58,27 +69,6 @@ pub(super) fn split_document(
     let container = UnitSpec::new(UnitKind::Container, document.shape.name(), analysis.widest.clone()).with_uuid(uuid);
     let units = split_bundle(&Value { raw: "", kind: Kind::Object(members) }, container, &rule)?;
     Ok((units, metadata.creator.as_ref().map(|creator| creator.uuid.hyphenated())))
-}
-
-/// Lists a bundle's members with its objects last. The hub sets the member that names the creator, so a submitted
-/// one is dropped.
-fn list_bundle_members<'a>(
-    bundle: &Value<'a>,
-    document: &StixDocument<'_, 'a>,
-    creator: Option<&'a StixCreator>,
-) -> Result<Vec<(Cow<'a, str>, Value<'a>)>, ParseError> {
-    let objects = match document.object_array() {
-        Some(list) => list.clone(),
-        None => Value { raw: document.content.raw, kind: Kind::Array(vec![document.content.clone()]) },
-    };
-
-    let other_members = bundle.fields().filter(|(key, _)| ![OBJECTS, CREATOR].contains(key));
-    let mut members: Vec<_> = other_members.map(|(key, value)| (Cow::Owned(key.to_owned()), value.clone())).collect();
-    if let Some(creator) = creator {
-        members.push((CREATOR.into(), json::parse(creator.json.as_bytes())?));
-    }
-    members.push((OBJECTS.into(), objects));
-    Ok(members)
 }
 
 /// Cuts a bundle into units, and fails as soon as its objects have too many values.

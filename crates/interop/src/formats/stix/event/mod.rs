@@ -48,7 +48,8 @@ pub struct ConvertedResults {
 #[derive(Debug, Default)]
 pub struct EventConverter {
     references: References,
-    losses: BTreeSet<String>,
+    /// It may begin with losses that occurred before this conversion.
+    pub(crate) losses: BTreeSet<String>,
     shared: Vec<Value>,
 }
 
@@ -64,15 +65,6 @@ impl EventConverter {
         self.losses.append(&mut writer.losses);
         self.add_shared_objects(writer.shared);
         writer.objects
-    }
-
-    /// Records a loss that occurred before this conversion.
-    pub(crate) fn add_loss(&mut self, what: String) {
-        self.losses.insert(what);
-    }
-
-    pub(crate) fn losses(&self) -> impl Iterator<Item = &String> {
-        self.losses.iter()
     }
 
     /// Returns the report as one result, with the shared objects. `event` can be any portion.
@@ -271,7 +263,10 @@ impl<'e> StixObjectWriter<'e> {
         ]);
 
         // Add `labels`, `description` and `revoked`, where the MISP element has something to put there.
-        let labels = collect_labels(element, label_keys);
+        let stated =
+            label_keys.iter().map(|key| (key, field_as_text(element, key))).filter(|(_, value)| !value.is_empty());
+        let stated = stated.map(|(key, value)| format!("misp:{key}=\"{value}\""));
+        let labels = Vec::from_iter(stated.chain(non_local_descriptive_tags(element)));
         if !labels.is_empty() {
             properties.insert("labels".into(), labels.into());
         }
@@ -301,19 +296,6 @@ impl<'e> StixObjectWriter<'e> {
 
 fn read_first_seen_or_timestamp(attribute: &Fields) -> jiff::Timestamp {
     read_time_field(attribute, "first_seen").or_else(|| read_time_field(attribute, "timestamp")).unwrap_or_default()
-}
-
-/// Lists an element's tags, after the fields for which STIX has no property, as MISP's own converter writes them.
-fn collect_labels(element: &Fields, label_keys: &[&str]) -> Vec<String> {
-    let mut labels = Vec::new();
-    for key in label_keys {
-        let value = field_as_text(element, key);
-        if !value.is_empty() {
-            labels.push(format!("misp:{key}=\"{value}\""));
-        }
-    }
-    labels.extend(non_local_descriptive_tags(element));
-    labels
 }
 
 /// The MISP keys that have no STIX equivalent here, with their descriptions.
