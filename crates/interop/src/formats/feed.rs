@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 
 use super::intake::IntakeError;
-use crate::values::uuids::uuid_from_digest;
+use crate::values::uuids::{chain_parts, uuid_from_digest};
 use crate::values::warning::Fingerprint;
 
 pub use crate::values::dates::FEED_TAG;
@@ -381,10 +381,5 @@ fn derive_feed_uuid(secret: &[u8; 32], owner: Option<ObjectUuid>, name: &str) ->
 
 /// A version 4 UUID with which nobody who lacks the secret can confirm a guess of `parts`.
 fn derive_keyed_uuid(secret: &[u8; 32], parts: &[&[u8]]) -> ObjectUuid {
-    let mut hasher = Sha256::new().chain_update(secret).chain_update(b"feed\0");
-    for part in parts {
-        hasher.update((part.len() as u64).to_be_bytes());
-        hasher.update(part);
-    }
-    uuid_from_digest(&hasher.finalize())
+    uuid_from_digest(&chain_parts(Sha256::new().chain_update(secret).chain_update(b"feed\0"), parts).finalize())
 }

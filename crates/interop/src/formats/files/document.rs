@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, FieldKind, RestrictionSigns};
 use crate::values::labelling::escape_for_display;
-use crate::values::uuids::uuid_from_digest;
+use crate::values::uuids::{chain_parts, uuid_from_digest};
 use crate::values::vocabulary::vocabulary;
 
 /// Largest file. The largest public YARA collections have about 20 MiB.
@@ -184,9 +184,7 @@ pub(super) fn invalid_wrapper_error(cause: &str) -> IntakeError {
 }
 
 pub(super) fn hash_length_prefixed_fields(fields: &[&[u8]]) -> [u8; 32] {
-    let add =
-        |hasher: Sha256, field: &&[u8]| hasher.chain_update((field.len() as u64).to_be_bytes()).chain_update(field);
-    fields.iter().fold(Sha256::new(), add).finalize().into()
+    chain_parts(Sha256::new(), fields).finalize().into()
 }
 
 /// Derives a deterministic UUID from `fields`. It is marked as version 4, which all tools accept.

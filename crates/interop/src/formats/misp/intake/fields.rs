@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use crate::formats::misp::labels::TAG_KEYS;
 use crate::formats::misp::types::default_category;
 use crate::values::json::{Kind, Value, find_token_offset};
-use crate::values::uuids::uuid_from_digest;
+use crate::values::uuids::{chain_parts, uuid_from_digest};
 
 const TIMES: [&str; 4] = ["timestamp", "publish_timestamp", "sighting_timestamp", "date_sighting"];
 const FLAGS: [&str; 7] =
@@ -218,11 +218,9 @@ impl UuidDeriver<'_> {
 
     /// An element keeps its UUID in later versions of its event.
     fn derive_for_element(&mut self, parent: &ObjectUuid, list: &str, element: &Value<'_>) -> ObjectUuid {
-        let mut hasher = self.new_hasher(list).chain_update(parent.0);
-        hash_identifying_fields(element, &mut hasher);
-        for attribute in element.members_at("Attribute") {
-            hash_identifying_fields(&attribute, &mut hasher);
-        }
+        let own = hash_identifying_fields(self.new_hasher(list).chain_update(parent.0), element);
+        let hasher =
+            element.members_at("Attribute").fold(own, |hasher, attribute| hash_identifying_fields(hasher, &attribute));
         let count = self.seen.entry(finalise_to_uuid(hasher.clone())).or_default();
         *count += 1;
         finalise_to_uuid(hasher.chain_update(count.to_be_bytes()))
@@ -233,12 +231,9 @@ impl UuidDeriver<'_> {
     }
 }
 
-fn hash_identifying_fields(element: &Value<'_>, hasher: &mut Sha256) {
-    for key in IDENTIFYING {
-        let text = element.get(key).and_then(Value::text_or_number).unwrap_or_default();
-        hasher.update((text.len() as u64).to_be_bytes());
-        hasher.update(text.as_bytes());
-    }
+fn hash_identifying_fields(hasher: Sha256, element: &Value<'_>) -> Sha256 {
+    let texts = IDENTIFYING.map(|key| element.get(key).and_then(Value::text_or_number).unwrap_or_default());
+    chain_parts(hasher, &texts.each_ref().map(|text| text.as_bytes()))
 }
 
 fn finalise_to_uuid(hasher: Sha256) -> ObjectUuid {

@@ -15,7 +15,7 @@ use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 
-use crate::values::uuids::uuid_from_digest;
+use crate::values::uuids::{chain_parts, uuid_from_digest};
 
 /// A JSON object.
 pub type Fields = Map<String, Value>;
@@ -167,12 +167,7 @@ impl PartialEq for Numbering {
 
 /// Derives a deterministic version 8 UUID (RFC 9562) from `parts`.
 pub fn derive_v8_uuid(parts: &[&[u8]]) -> ObjectUuid {
-    let mut hash = Sha256::new();
-    for part in parts {
-        hash.update((part.len() as u64).to_be_bytes());
-        hash.update(part);
-    }
-    let bytes = hash.finalize().first_chunk().copied().unwrap_or_default();
+    let bytes = chain_parts(Sha256::new(), parts).finalize().first_chunk().copied().unwrap_or_default();
     ObjectUuid(uuid::Builder::from_custom_bytes(bytes).into_uuid().into_bytes())
 }
 
