@@ -17,6 +17,7 @@ pub mod blocklist;
 pub(super) mod builtin;
 pub mod convert;
 pub mod csaf;
+mod dependencies;
 pub mod extract;
 pub mod feed;
 pub mod files;

@@ -9,6 +9,7 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+use crate::formats::dependencies::index_dependents;
 use crate::formats::intake::IntakeError;
 use crate::formats::signs::{self, FieldKind, RestrictionSigns};
 use crate::values::labelling::escape_for_display;
@@ -311,19 +312,6 @@ pub(super) fn check_rule_size(rule: &Range<usize>) -> Result<(), RuleError> {
     Err(RuleError::new(rule.start, cause, "split the rule"))
 }
 
-/// For each part, the positions of the parts that need it.
-pub(super) fn index_dependents<'p>(parts: impl ExactSizeIterator<Item = &'p FilePart>) -> Vec<Vec<usize>> {
-    let mut users = vec![Vec::new(); parts.len()];
-    for (position, part) in parts.enumerate() {
-        for needed in &part.needs {
-            if let Some(users) = users.get_mut(*needed) {
-                users.push(position);
-            }
-        }
-    }
-    users
-}
-
 /// Marks rules that depend on an invalid rule as invalid. Fails if the file has no rules.
 pub(super) fn require_rules_and_propagate_errors(
     mut parts: Vec<&mut FilePart>,
@@ -338,27 +326,35 @@ pub(super) fn require_rules_and_propagate_errors(
         part.needs.dedup();
     }
 
-    invalidate_dependents(&mut parts);
+    let causes = parts.iter().map(|part| Some(part.fault.as_ref()?.cause.clone())).collect();
+    let borrowed = Vec::from_iter(parts.iter().map(|part| &**part));
+    let causes = spread_to_dependents(&borrowed, causes, "it needs the invalid rule");
+    for (part, cause) in parts.into_iter().zip(causes) {
+        if let (None, Some(cause)) = (&part.fault, cause) {
+            part.fault = Some(RuleError::new(part.body.start, cause, "correct that rule"));
+            part.has_inherited_fault = true;
+        }
+    }
     Ok(())
 }
 
-/// Gives an error to each part that needs an invalid one. That part is queued in turn, to reach indirect dependents.
-fn invalidate_dependents(parts: &mut [&mut FilePart]) {
-    let dependents = index_dependents(parts.iter().map(|part| &**part));
-    let invalid = parts.iter().enumerate().filter(|(_, part)| part.fault.is_some());
-    let mut failed: Vec<usize> = invalid.map(|(position, _)| position).collect();
-
-    while let Some(position) = failed.pop() {
+/// Gives a reason to each part that depends on one with a reason, directly or not: `phrase`, and the name of what it needs.
+pub(super) fn spread_to_dependents(
+    parts: &[&FilePart],
+    mut reasons: Vec<Option<String>>,
+    phrase: &str,
+) -> Vec<Option<String>> {
+    let users = index_dependents(parts, |part| &part.needs);
+    let mut open: Vec<usize> = (0..).zip(&reasons).filter(|(_, it)| it.is_some()).map(|(at, _)| at).collect();
+    while let Some(position) = open.pop() {
         let name = parts.get(position).map_or_default(|part| escape_for_display(&part.name));
-        let Some(direct_dependents) = dependents.get(position) else { continue };
-        for dependent in direct_dependents {
-            let Some(part) = parts.get_mut(*dependent).filter(|part| part.fault.is_none()) else { continue };
-            let cause = format!("it needs the invalid rule `{name}`");
-            part.fault = Some(RuleError::new(part.body.start, cause, "correct that rule"));
-            part.has_inherited_fault = true;
-            failed.push(*dependent);
+        for user in users.get(position).into_iter().flatten() {
+            let Some(reason) = reasons.get_mut(*user).filter(|reason| reason.is_none()) else { continue };
+            *reason = Some(format!("{phrase} `{name}`"));
+            open.push(*user);
         }
     }
+    reasons
 }
 
 /// Returns the first rule error if the file has no valid rule.

@@ -12,7 +12,7 @@ use cresset_protocol::object::units::Units;
 
 use super::document::{
     FileKind, FilePart, PartKind, UnmetRequirement, append_with_edits, derive_uuid, hash_length_prefixed_fields,
-    index_dependents,
+    spread_to_dependents,
 };
 use super::{sigma, units, yara};
 use crate::values::labelling::escape_for_display;
@@ -140,7 +140,8 @@ impl RuleSet {
 
         // Find the rules to omit, including those that depend on an omitted one.
         let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
-        let reasons = propagate_omission_reasons(&parts, parts.iter().map(|part| find_omission_reason(part)).collect());
+        let reasons =
+            spread_to_dependents(&parts, parts.iter().map(|part| find_omission_reason(part)).collect(), "needs");
 
         let mut out = String::new();
         let mut header = "";
@@ -247,10 +248,8 @@ impl RuleSet {
     /// Decides which items to omit, and in which order to write them. Reserves the external names that they use.
     fn plan_yara_items<'a>(&mut self, items: &'a [yara::YaraItem], names: &'a [String]) -> Vec<PlannedYaraItem<'a>> {
         let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
-        let reasons = propagate_omission_reasons(
-            &parts,
-            items.iter().map(|item| self.reserve_externals_or_explain_omission(item)).collect(),
-        );
+        let reasons = items.iter().map(|item| self.reserve_externals_or_explain_omission(item)).collect();
+        let reasons = spread_to_dependents(&parts, reasons, "needs");
 
         let decisions = reasons.into_iter().zip(flag_items_to_emit_first(items));
         let mut plan = Vec::with_capacity(items.len());
@@ -369,21 +368,6 @@ fn find_omission_reason(part: &FilePart) -> Option<String> {
         (None, Some(UnmetRequirement::Aggregation)) => Some("needs an aggregation of Sigma 1".to_owned()),
         (None, Some(UnmetRequirement::Name(_)) | None) => None,
     }
-}
-
-/// Extends `reasons` to all parts that transitively depend on an omitted part.
-fn propagate_omission_reasons(parts: &[&FilePart], mut reasons: Vec<Option<String>>) -> Vec<Option<String>> {
-    let users = index_dependents(parts.iter().copied());
-    let mut open: Vec<usize> = (0..).zip(&reasons).filter(|(_, it)| it.is_some()).map(|(at, _)| at).collect();
-    while let Some(position) = open.pop() {
-        let name = parts.get(position).map_or_default(|part| escape_for_display(&part.name));
-        for user in users.get(position).into_iter().flatten() {
-            let Some(reason) = reasons.get_mut(*user).filter(|reason| reason.is_none()) else { continue };
-            *reason = Some(format!("needs `{name}`"));
-            open.push(*user);
-        }
-    }
-    reasons
 }
 
 fn strip_yaml_document_separator(line: &str) -> &str {

@@ -9,9 +9,10 @@ use std::ops::Range;
 use self::detection::invalid_rule_error;
 use super::document::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_size_and_characters,
-    find_header_comments_end, index_dependents, limit_exceeded_error, require_rules_and_propagate_errors,
+    find_header_comments_end, limit_exceeded_error, require_rules_and_propagate_errors,
 };
 use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
+use crate::formats::dependencies::find_cycles;
 use crate::formats::intake::IntakeError;
 use crate::values::labelling::escape_for_display;
 
@@ -567,27 +568,9 @@ impl RuleIndex {
 
 /// Marks correlations with circular references as unloadable: with them, pySigma would fail to convert the whole set.
 fn mark_circular_correlations_unloadable(items: &mut [SigmaItem]) {
-    let blocked_needs = count_dependencies_blocked_by_cycles(items);
-    for (item, _) in items.iter_mut().zip(blocked_needs).filter(|(_, count)| *count > 0) {
+    let cycles = find_cycles(items, |item| &item.part.needs);
+    for (item, _) in items.iter_mut().zip(cycles).filter(|(_, is_circular)| *is_circular) {
         let fault = RuleError::new(item.part.body.start, "its references lead to a cycle", "break the cycle");
         item.part.set_unloadable(fault);
     }
-}
-
-/// For each item, counts the dependencies that a topological sort never reaches: they are in a cycle or need one.
-fn count_dependencies_blocked_by_cycles(items: &[SigmaItem]) -> Vec<usize> {
-    let users = index_dependents(items.iter().map(|item| &item.part));
-    let mut waiting: Vec<usize> = items.iter().map(|item| item.part.needs.len()).collect();
-    let mut ready: Vec<usize> = (0..).zip(&waiting).filter(|(_, count)| **count == 0).map(|(at, _)| at).collect();
-    while let Some(position) = ready.pop() {
-        for user in users.get(position).into_iter().flatten() {
-            let Some(count) = waiting.get_mut(*user) else { continue };
-            *count -= 1;
-            if *count == 0 {
-                ready.push(*user);
-            }
-        }
-    }
-
-    waiting
 }

@@ -10,9 +10,10 @@ use cresset_protocol::object::units::Units;
 
 use super::document::{
     FileKind, FilePart, KIND_KEY, PARTS_MAX, PartKind, REFERENCES_MAX, UnmetRequirement, WrappedFile, derive_uuid,
-    index_dependents, require_valid_rule,
+    require_valid_rule,
 };
 use super::{sigma, yara};
+use crate::formats::dependencies::index_dependents;
 use crate::formats::extract;
 use crate::formats::format::{ParseError, RebuildError, Warning};
 use crate::formats::intake::IntakeError;
@@ -395,7 +396,7 @@ impl MarkedFile {
 
     /// Makes each rule at least as restricted as its transitive dependencies.
     fn restrict_by_dependencies(&mut self) {
-        let users = index_dependents(self.parts.iter());
+        let users = index_dependents(&self.parts, |part| &part.needs);
         let mut changed: BTreeSet<usize> = (0..self.parts.len()).collect();
         while let Some(position) = changed.pop_first() {
             let Some(needed) = self.stated.get(position) else { continue };

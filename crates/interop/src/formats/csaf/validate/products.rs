@@ -6,6 +6,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::report::LocatedValue;
 use super::{ValidationReport, shape};
+use crate::formats::dependencies::find_cycles;
 
 /// Maximum number of product IDs that a document's groups may expand to. The cost is statements times group size.
 const EXPANSIONS_MAX: usize = 1 << 24;
@@ -288,41 +289,17 @@ fn strip_purl_qualifiers(purl: &LocatedValue<'_>) -> String {
     format!("{}#{subpath}", rest.split('?').next().unwrap_or_default())
 }
 
-/// Finds products that are defined in terms of themselves, by topological sort: whatever remains depends on a cycle.
+/// Finds products that are defined in terms of themselves.
 fn report_circular_product_definitions(composed: &[LocatedValue<'_>], report: &mut ValidationReport) {
     let ids: Vec<_> = composed.iter().map(|composition| composition.text_at("full_product_name/product_id")).collect();
     let index_by_id: HashMap<&str, usize> = ids.iter().map(AsRef::as_ref).zip(0..).collect();
 
-    // For each product, record which others are built from it, and how many composed products it is built from.
-    let mut dependents = HashMap::<usize, Vec<usize>>::new();
-    let mut unresolved = Vec::new();
-    for (index, product) in composed.iter().enumerate() {
-        let dependencies: Vec<_> = list_component_product_references(product)
-            .iter()
-            .filter_map(|id| index_by_id.get(&*id.text()).copied())
-            .collect();
-        for dependency in &dependencies {
-            dependents.entry(*dependency).or_default().push(index);
-        }
-        unresolved.push(dependencies.len());
-    }
-
-    clear_acyclic_dependency_counts(dependents, &mut unresolved);
-    for (product, count) in composed.iter().zip(unresolved) {
-        report.add_violation_unless(count == 0, "6.1.3", product, "the definition of this product is circular");
-    }
-}
-
-/// Resolves the products that wait for nothing, which lowers the counts of their dependents and may free them in turn.
-fn clear_acyclic_dependency_counts(mut dependents: HashMap<usize, Vec<usize>>, unresolved: &mut [usize]) {
-    let mut ready: Vec<usize> = (0..unresolved.len()).filter(|index| unresolved.get(*index) == Some(&0)).collect();
-    while let Some(index) = ready.pop() {
-        for dependent in dependents.remove(&index).unwrap_or_default() {
-            let Some(count) = unresolved.get_mut(dependent) else { continue };
-            *count -= 1;
-            if *count == 0 {
-                ready.push(dependent);
-            }
-        }
+    let components = |product| {
+        let references = list_component_product_references(product);
+        references.iter().filter_map(|id| index_by_id.get(&*id.text()).copied()).collect()
+    };
+    let components: Vec<Vec<usize>> = composed.iter().map(components).collect();
+    for (product, is_circular) in composed.iter().zip(find_cycles(&components, Vec::as_slice)) {
+        report.add_violation_unless(!is_circular, "6.1.3", product, "the definition of this product is circular");
     }
 }
