@@ -176,7 +176,7 @@ fn check_size(bytes: usize) -> Result<(), IntakeError> {
     match bytes {
         0 => Err(IntakeError::new("the file is empty", "check that it was saved or copied whole")),
         1..=FILE_BYTES_MAX => Ok(()),
-        _ => Err(IntakeError::new(format!("it has more than {} MiB", FILE_BYTES_MAX >> 20), "publish it in parts")),
+        _ => Err(IntakeError::limit_error(FILE_BYTES_MAX >> 20, "MiB")),
     }
 }
 
@@ -381,17 +381,13 @@ pub(super) fn find_header_comments_end(text: &str, gaps: impl Iterator<Item = Ra
 pub(super) fn check_size_and_characters(text: &str, is_refused: fn(char) -> bool) -> Result<(), IntakeError> {
     // Check the size again: files from other hubs have not passed this hub's import limits.
     if text.len() > FILE_BYTES_MAX {
-        return Err(limit_exceeded_error("MiB", FILE_BYTES_MAX >> 20));
+        return Err(IntakeError::limit_error(FILE_BYTES_MAX >> 20, "MiB"));
     }
     let is_lone_return = |at: usize, c: char| c == '\r' && text.as_bytes().get(at + 1) != Some(&b'\n');
     let refused = text.char_indices().find(|(at, c)| is_lone_return(*at, *c) || is_refused(*c));
     let Some((at, c)) = refused else { return Ok(()) };
     let cause = format!("invalid character U+{:04X}", u32::from(c));
     Err(RuleError::new(at, cause, "remove it, and save the file with Unix or Windows line ends").to_intake_error(text))
-}
-
-pub(super) fn limit_exceeded_error(what: &str, limit: usize) -> IntakeError {
-    IntakeError::new(format!("it has more than {limit} {what}"), "publish it in parts")
 }
 
 /// Appends the range `within` of `text` to `out`, applying `edits`, which must not overlap.

@@ -9,7 +9,7 @@ use std::ops::Range;
 use self::detection::invalid_rule_error;
 use super::document::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, check_size_and_characters,
-    find_header_comments_end, limit_exceeded_error, require_rules_and_propagate_errors,
+    find_header_comments_end, require_rules_and_propagate_errors,
 };
 use super::yaml::{self, CopyBudget, YamlNode, YamlValue};
 use crate::formats::dependencies::find_cycles;
@@ -40,7 +40,7 @@ fn find_raw_value<'t>(text: &'t str, key: &str) -> Option<&'t str> {
 pub(super) fn parse_items(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
     check_size_and_characters(text, is_forbidden_character)?;
     if text.lines().filter(|line| is_document_separator(line)).count() > PARTS_MAX {
-        return Err(limit_exceeded_error("rules", PARTS_MAX));
+        return Err(IntakeError::limit_error(PARTS_MAX, "rules"));
     }
 
     // Comments at the end of the file belong to the last rule.
@@ -86,7 +86,7 @@ fn parse_documents(text: &str) -> Result<Vec<SigmaItem>, IntakeError> {
         // Bound the work of resolving references later.
         references += item.references.len();
         if references > REFERENCES_MAX {
-            return Err(limit_exceeded_error("references between rules", REFERENCES_MAX));
+            return Err(IntakeError::limit_error(REFERENCES_MAX, "references between rules"));
         }
         file.items.push(item);
         start = document.end;

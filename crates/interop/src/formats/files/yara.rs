@@ -21,7 +21,7 @@ use self::tokens::{
 use self::types::{MODULES, YaraType};
 use super::document::{
     FilePart, PARTS_MAX, PartKind, REFERENCES_MAX, RuleError, UnmetRequirement, append_with_edits, check_rule_size,
-    check_size_and_characters, find_header_comments_end, limit_exceeded_error, require_rules_and_propagate_errors,
+    check_size_and_characters, find_header_comments_end, require_rules_and_propagate_errors,
 };
 use crate::formats::intake::IntakeError;
 use crate::values::labelling::escape_for_display;
@@ -161,10 +161,10 @@ impl<'t> YaraFileParser<'t> {
     /// Refuses a file with too many rules or references.
     fn check_limits(&self) -> Result<(), IntakeError> {
         if self.items.len() > PARTS_MAX {
-            return Err(limit_exceeded_error("rules", PARTS_MAX));
+            return Err(IntakeError::limit_error(PARTS_MAX, "rules"));
         }
         if self.references > REFERENCES_MAX {
-            return Err(limit_exceeded_error("references between rules", REFERENCES_MAX));
+            return Err(IntakeError::limit_error(REFERENCES_MAX, "references between rules"));
         }
         Ok(())
     }
@@ -382,7 +382,7 @@ impl<'t> YaraFileParser<'t> {
         let globals = self.items.iter().enumerate().filter(|(_, item)| item.global.is_some());
         let globals: Vec<usize> = globals.map(|(position, _)| position).collect();
         if globals.len().saturating_mul(self.items.len()) > REFERENCES_MAX {
-            return Err(limit_exceeded_error("references between rules", REFERENCES_MAX));
+            return Err(IntakeError::limit_error(REFERENCES_MAX, "references between rules"));
         }
         for item in &mut self.items {
             if item.part.kind == PartKind::Content && item.global.is_none() {
