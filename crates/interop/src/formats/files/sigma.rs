@@ -345,39 +345,22 @@ fn collect_references(text: &str, item: &mut SigmaItem, root: &YamlNode) -> Resu
         return Ok(());
     }
 
-    collect_listed_references(text, item, section, rules)?;
-
-    // A correlation's condition can be an expression of rule names.
-    match section.get_non_null("condition") {
-        Some(node) if !item.is_filter && node.is_string() => collect_condition_references(text, item, node),
-        _ => Ok(()),
-    }
-}
-
-/// Records the rules that `section` names under `rules`, and in a correlation also under `aliases`.
-fn collect_listed_references(
-    text: &str,
-    item: &mut SigmaItem,
-    section: &YamlNode,
-    rules: &[YamlNode],
-) -> Result<(), RuleError> {
-    let mut named: Vec<&YamlNode> = rules.iter().collect();
-    if !item.is_filter {
-        named.extend(list_aliased_rules(section));
-    }
+    // A correlation also names rules in the aliases of its fields.
+    let aliases = section.get_non_null("aliases").filter(|_| !item.is_filter).map_or_default(YamlNode::members);
+    let aliased = aliases.iter().flat_map(|(_, fields)| fields.members()).map(|(rule, _)| rule);
+    let named: Vec<&YamlNode> = rules.iter().chain(aliased).collect();
     item.references = named.iter().map(|node| read_rule_name(text, node)).collect::<Result<_, _>>()?;
 
     // pySigma treats a number as an index, and applies such a filter to the rules of every file.
     if let Some(node) = named.iter().find(|node| !node.is_string()) {
         item.part.set_unloadable(invalid_rule_error(node.at, "the name of the rule needs quotes"));
     }
-    Ok(())
-}
 
-/// Lists the rule names in a correlation's field aliases.
-fn list_aliased_rules(correlation: &YamlNode) -> impl Iterator<Item = &YamlNode> {
-    let aliases = correlation.get_non_null("aliases").map_or_default(YamlNode::members);
-    aliases.iter().flat_map(|(_, fields)| fields.members()).map(|(rule, _)| rule)
+    // A correlation's condition can be an expression of rule names.
+    match section.get_non_null("condition") {
+        Some(node) if !item.is_filter && node.is_string() => collect_condition_references(text, item, node),
+        _ => Ok(()),
+    }
 }
 
 /// Finds the rules in a condition such as `a and not b`, with their ranges in the file.

@@ -4,7 +4,6 @@
 //! One rule that it refuses keeps a whole set from loading.
 
 use std::collections::BTreeSet;
-use std::iter::Peekable;
 
 use ipnet::IpNet;
 
@@ -251,7 +250,11 @@ fn check_selections_and_condition(section: &YamlNode, is_filter: bool) -> Result
 
 /// Checks the size and the grammar of one condition, or of a list of them.
 fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bool) -> Result<(), RuleError> {
-    check_condition_limits(conditions)?;
+    let texts = || conditions.list_items_or_self().iter().filter_map(YamlNode::text);
+    let cause = format!("`condition` must have 1 to {BYTES_MAX} bytes");
+    ensure((1..=BYTES_MAX).contains(&texts().map(str::len).sum()), conditions, &cause)?;
+    let patterns = texts().flat_map(split_words).filter(|word| *word == "of").count();
+    ensure(patterns <= PATTERNS_MAX, conditions, &format!("`condition` has more than {PATTERNS_MAX} patterns"))?;
 
     for node in conditions.list_items_or_self() {
         ensure(node.is_string(), node, "`condition` must be text")?;
@@ -263,17 +266,6 @@ fn check_conditions(conditions: &YamlNode, names: &BTreeSet<&str>, is_filter: bo
         check_grammar_and_selection_names(search, names).map_err(|cause| invalid_rule_error(node.at, &cause))?;
     }
     Ok(())
-}
-
-/// Checks the total size of the conditions, and their number of patterns such as `1 of selection_*`.
-fn check_condition_limits(conditions: &YamlNode) -> Result<(), RuleError> {
-    let texts = || conditions.list_items_or_self().iter().filter_map(YamlNode::text);
-    let cause = format!("`condition` must have 1 to {BYTES_MAX} bytes");
-    ensure((1..=BYTES_MAX).contains(&texts().map(str::len).sum()), conditions, &cause)?;
-
-    let patterns = texts().flat_map(split_words).filter(|word| *word == "of").count();
-    let cause = format!("`condition` has more than {PATTERNS_MAX} patterns");
-    ensure(patterns <= PATTERNS_MAX, conditions, &cause)
 }
 
 fn check_selection(node: &YamlNode) -> Result<(), RuleError> {
@@ -356,7 +348,7 @@ fn infer_operand_type(value: &YamlNode) -> Result<Operand, RuleError> {
 fn infer_type_after_modifier(modifier: &str, operand: Operand, value: &YamlNode) -> Result<Operand, RuleError> {
     use Operand::{Boolean, Expression, Field, Number, Other, Text};
     let text = value.text().unwrap_or_default();
-    let needs = |needed: &str| unsuitable_value_error(modifier, value, needed);
+    let needs = |needed: &str| invalid_rule_error(value.at, &format!("`{modifier}` needs {needed}"));
 
     match (modifier, operand) {
         // Flags must begin a regular expression, but the rule compiler pySigma prepends `.*` or a bracket here.
@@ -383,36 +375,21 @@ fn infer_type_after_modifier(modifier: &str, operand: Operand, value: &YamlNode)
         // All others take text.
         ("cidr", Text) if is_address_or_network(text) => Ok(Other),
         ("cidr", _) => Err(needs("a network, as in `192.0.2.0/24`")),
-        (_, Text) => type_check_text_modifier(modifier, value),
-        _ => Err(needs("text; put the value in quotes")),
-    }
-}
-
-fn unsuitable_value_error(modifier: &str, value: &YamlNode, needed: &str) -> RuleError {
-    invalid_rule_error(value.at, &format!("`{modifier}` needs {needed}"))
-}
-
-/// Checks that a text has the form that a modifier needs, and returns its type afterwards.
-fn type_check_text_modifier(modifier: &str, value: &YamlNode) -> Result<Operand, RuleError> {
-    use Operand::{Expression, Field, Text};
-    let text = value.text().unwrap_or_default();
-    let needs = |needed: &str| unsuitable_value_error(modifier, value, needed);
-
-    match modifier {
-        "re" => match regex::check_re2_and_python_compatibility(text) {
+        ("re", Text) => match regex::check_re2_and_python_compatibility(text) {
             Ok(()) => Ok(Expression),
             Err(SigmaRegexError::Invalid(cause)) => Err(needs(&format!("a regular expression: {cause}"))),
             Err(SigmaRegexError::Dialect(cause)) => {
                 Err(needs(&format!("an expression that all pySigma versions accept: {cause}")).into_minor())
             }
         },
-        "windash" if count_option_prefixes(text) > DASHES_MAX => {
+        ("windash", Text) if count_option_prefixes(text) > DASHES_MAX => {
             Err(needs(&format!("a value with at most {DASHES_MAX} dashes")).into_minor())
         }
-        "base64" | "base64offset" | "fieldref" if has_wildcard(text) => Err(needs("text without `*` and `?`")),
-        "wide" | "utf16" | "utf16be" if !text.is_ascii() => Err(needs("ASCII text")),
-        "fieldref" => Ok(Field),
-        _ => Ok(Text),
+        ("base64" | "base64offset" | "fieldref", Text) if has_wildcard(text) => Err(needs("text without `*` and `?`")),
+        ("wide" | "utf16" | "utf16be", Text) if !text.is_ascii() => Err(needs("ASCII text")),
+        ("fieldref", Text) => Ok(Field),
+        (_, Text) => Ok(Text),
+        _ => Err(needs("text; put the value in quotes")),
     }
 }
 
@@ -460,61 +437,40 @@ pub(super) fn is_operand(word: &str) -> bool {
 /// error is a message for the rule's author.
 fn check_grammar_and_selection_names(text: &str, names: &BTreeSet<&str>) -> Result<(), String> {
     let mut words = split_words(text).peekable();
-    let mut nesting = Nesting::default();
+    let mut brackets = 0;
+    let mut negations = 0;
     let mut wants_operand = true;
 
     // Operands and binary operators must alternate.
     while let Some(word) = words.next() {
-        nesting.count_negation_and_check_limit(word)?;
+        // Each open bracket, and each `not` in a row, counts as a level of nesting.
+        negations = if word == "not" { negations + 1 } else { 0 };
+        if brackets + negations > NESTING_MAX {
+            return Err(format!("the condition is nested deeper than {NESTING_MAX}"));
+        }
 
         match (wants_operand, word) {
             // An operand is due. `not` and `(` may come before it.
             (true, "not") => {}
-            (true, "(") => nesting.brackets += 1,
+            (true, "(") => brackets += 1,
             (true, first) => {
-                consume_operand(first, &mut words, names)?;
+                if matches!(first, "1" | "any" | "all") && words.next_if_eq(&"of").is_some() {
+                    check_selection_pattern(words.next().unwrap_or_default(), names)?;
+                } else {
+                    check_selection_name(first, names)?;
+                }
                 wants_operand = false;
             }
 
             // An operand has just ended, so only an operator or a closing bracket may follow.
             (false, "and" | "or") => wants_operand = true,
-            (false, ")") if nesting.brackets > 0 => nesting.brackets -= 1,
+            (false, ")") if brackets > 0 => brackets -= 1,
             (false, other) => return Err(format!("unexpected `{}` in the condition", escape_for_display(other))),
         }
     }
 
     // The text must not end after an operator or inside brackets.
-    if wants_operand || nesting.brackets > 0 { Err("the condition is incomplete".to_owned()) } else { Ok(()) }
-}
-
-/// Each open bracket, and each `not` in a row, counts as a level of nesting.
-#[derive(Default)]
-struct Nesting {
-    brackets: usize,
-    negations: usize,
-}
-
-impl Nesting {
-    fn count_negation_and_check_limit(&mut self, word: &str) -> Result<(), String> {
-        self.negations = if word == "not" { self.negations + 1 } else { 0 };
-        if self.brackets + self.negations > NESTING_MAX {
-            return Err(format!("the condition is nested deeper than {NESTING_MAX}"));
-        }
-        Ok(())
-    }
-}
-
-/// Checks the operand that begins with `first`: a selection's name, or `1 of filter_*`, whose other words it consumes.
-fn consume_operand<'t>(
-    first: &str,
-    rest: &mut Peekable<impl Iterator<Item = &'t str>>,
-    names: &BTreeSet<&str>,
-) -> Result<(), String> {
-    if matches!(first, "1" | "any" | "all") && rest.next_if_eq(&"of").is_some() {
-        check_selection_pattern(rest.next().unwrap_or_default(), names)
-    } else {
-        check_selection_name(first, names)
-    }
+    if wants_operand || brackets > 0 { Err("the condition is incomplete".to_owned()) } else { Ok(()) }
 }
 
 /// Checks the pattern in `1 of selection_*`.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;
+use std::mem::{replace, take};
 use std::str::Chars;
 
 use SigmaRegexError::{Dialect, Invalid};
@@ -83,7 +84,9 @@ enum Parenthesis {
 pub(super) fn check_re2_and_python_compatibility(pattern: &str) -> Result<(), SigmaRegexError> {
     let mut rest = pattern.chars().peekable();
     let mut previous = PreviousToken::Nothing;
-    let mut groups = GroupStack::default();
+    // The cost of each open group is summed separately, and counts as one item once the group closes.
+    let mut cost = RegexCost::default();
+    let mut outer_costs = Vec::new();
     let mut group_names = BTreeSet::new();
     let mut is_start = true;
 
@@ -91,49 +94,28 @@ pub(super) fn check_re2_and_python_compatibility(pattern: &str) -> Result<(), Si
     while let Some(character) = rest.next() {
         previous = match character {
             '(' => match parse_group_start(&mut rest, &mut group_names)? {
-                Parenthesis::Group => groups.open_group()?,
+                Parenthesis::Group if outer_costs.len() == NESTING_MAX => {
+                    return Err(Invalid("its groups are nested too deeply"));
+                }
+                Parenthesis::Group => {
+                    outer_costs.push(take(&mut cost));
+                    PreviousToken::Nothing
+                }
                 Parenthesis::Flags if is_start => continue,
                 Parenthesis::Flags => return Err(Dialect("flags such as `(?i)` must come first")),
             },
-            ')' => groups.close_group()?,
-            _ => parse_token(character, &mut rest, previous, &mut groups.innermost)?,
+            ')' => PreviousToken::Item(replace(&mut cost, outer_costs.pop().ok_or(Invalid("a `)` has no `(`"))?)),
+            _ => parse_token(character, &mut rest, previous, &mut cost)?,
         };
 
         // Count a character, class or closed group once. A quantifier after it adds the repetitions.
         if let PreviousToken::Item(once) = previous {
-            groups.innermost.add(once);
+            cost.add(once);
         }
         is_start = false;
     }
 
-    groups.into_total_cost()?.check_limits()
-}
-
-/// The costs of the open groups. Each is summed separately, and counts as one item once its group closes.
-#[derive(Default)]
-struct GroupStack {
-    innermost: RegexCost,
-    outer: Vec<RegexCost>,
-}
-
-impl GroupStack {
-    fn open_group(&mut self) -> Result<PreviousToken, SigmaRegexError> {
-        if self.outer.len() == NESTING_MAX {
-            return Err(Invalid("its groups are nested too deeply"));
-        }
-        self.outer.push(std::mem::take(&mut self.innermost));
-        Ok(PreviousToken::Nothing)
-    }
-
-    fn close_group(&mut self) -> Result<PreviousToken, SigmaRegexError> {
-        let outer_cost = self.outer.pop().ok_or(Invalid("a `)` has no `(`"))?;
-        Ok(PreviousToken::Item(std::mem::replace(&mut self.innermost, outer_cost)))
-    }
-
-    /// Fails if a group is still open.
-    fn into_total_cost(self) -> Result<RegexCost, SigmaRegexError> {
-        if self.outer.is_empty() { Ok(self.innermost) } else { Err(Invalid("a `(` is not closed")) }
-    }
+    if outer_costs.is_empty() { cost.check_limits() } else { Err(Invalid("a `(` is not closed")) }
 }
 
 /// Parses one token of a regular expression, other than a parenthesis, and returns its kind. `first` is its first
