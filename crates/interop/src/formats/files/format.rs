@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_protocol::domain::NATIVE;
 use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
-use cresset_protocol::object::cti::{Attribute, CtiObject, ObjectKind, PathStep, Unit};
+use cresset_protocol::object::cti::{Attribute, CtiObject, PathStep, Unit};
 use cresset_protocol::object::marking::{Marking, Tlp};
 use cresset_protocol::object::schema::{FieldRoles, Schema, ValueType};
 use cresset_protocol::object::units::Units;
@@ -18,7 +18,8 @@ use super::document::{
 use super::units::MarkedFile;
 use super::{sigma, units, yara};
 use crate::formats::format::{
-    CorrectedDocument, Correction, CorrectionError, Format, Loss, ParseError, ParsedObject, RebuildError, TransferScope,
+    CorrectedDocument, Correction, CorrectionError, Format, Loss, ParseError, ParsedObject, RebuildError,
+    TransferScope, new_intelligence_object,
 };
 use crate::formats::intake::{
     self, Amendment, FileSample, IntakeContext, IntakeError, IntakeSummary, NormalisedDocument, StatedLabel,
@@ -213,16 +214,10 @@ impl FileFormat {
         let marked = MarkedFile::from_document(document).map_err(|_| self.not_normalised_error())?;
         let uuid = parse_document_uuid(document).ok_or(ParseError::NoUuid("file"))?;
 
-        let object = CtiObject {
-            uuid,
-            version: ObjectVersion(document.version.unwrap_or(0)),
-            media_type: self.media_type().to_owned(),
-            kind: ObjectKind::Intelligence,
-            source: None,
-            marking: marked.compute_part_marking(&marked.container)?,
-            units: units::build_units(document, &marked, uuid)?,
-            native_digest: NATIVE.digest(&[line]),
-        };
+        let version = ObjectVersion(document.version.unwrap_or(0));
+        let marking = marked.compute_part_marking(&marked.container)?;
+        let units = units::build_units(document, &marked, uuid)?;
+        let object = new_intelligence_object(self.media_type(), uuid, version, marking, units, line);
         Ok(ParsedObject { object, warnings: marked.warnings })
     }
 
@@ -326,22 +321,15 @@ fn propagate_markings(
         let Some(direct_dependents) = dependents.get(&uuid) else { continue };
         for dependent in direct_dependents {
             let Some(marking) = markings.get_mut(dependent) else { continue };
-            if tighten_marking(marking, &inherited)? {
+            let merged = marking.merge(&inherited);
+            merged.check_limits()?;
+            if merged != *marking {
+                *marking = merged;
                 pending.insert(*dependent);
             }
         }
     }
     Ok(())
-}
-
-/// Adds the restrictions of `inherited` to `marking`, and returns whether that changed it.
-fn tighten_marking(marking: &mut Marking, inherited: &Marking) -> Result<bool, ParseError> {
-    let merged = marking.merge(inherited);
-    merged.check_limits()?;
-
-    let has_changed = *marking != merged;
-    *marking = merged;
-    Ok(has_changed)
 }
 
 const NO_BREAK_SPACE: &str = "\u{a0}";

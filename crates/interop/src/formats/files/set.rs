@@ -31,15 +31,6 @@ struct SigmaNameUse {
     rules: u32,
 }
 
-/// An item of a YARA file, and what becomes of it in the set.
-struct PlannedYaraItem<'a> {
-    item: &'a yara::YaraItem,
-    name_in_set: &'a str,
-    omission_reason: Option<String>,
-    /// Whether it moves to the front with the global rules, and so cannot require them.
-    is_early: bool,
-}
-
 /// A rule set that is written one object at a time.
 pub struct RuleSet {
     kind: FileKind,
@@ -157,7 +148,10 @@ impl RuleSet {
             }
 
             // Make the rule's references to other rules use their new names.
-            edits.extend(Self::build_sigma_reference_edits(item, &names));
+            for reference in &item.references {
+                let renamed = names.get(reference.text.as_str()).filter(|target| target.name_in_set != reference.text);
+                edits.extend(renamed.map(|target| (reference.range.clone(), target.name_in_set.clone())));
+            }
 
             // The file's header, with its licence, goes above the first rule that is included.
             out.push_str(&format!("---\n# {source}\n"));
@@ -170,14 +164,6 @@ impl RuleSet {
             out.push_str("---\naction: reset\n");
         }
         out
-    }
-
-    /// Returns the edits that make a rule refer to other rules by their new `names`.
-    fn build_sigma_reference_edits(item: &sigma::SigmaItem, names: &BTreeMap<&str, SigmaNameUse>) -> Vec<Edit> {
-        item.references
-            .iter()
-            .filter_map(|reference| build_reference_edit(&reference.text, &reference.range, names))
-            .collect()
     }
 
     /// Claims a rule's id and name, and returns the edits for those that had to change.
@@ -226,46 +212,33 @@ impl RuleSet {
         // therefore made an ordinary rule, which this file's rules name in their conditions.
         let globals = find_global_rules(items);
 
+        let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
+        let reasons = items.iter().map(|item| self.reserve_externals_or_explain_omission(item)).collect();
+        let reasons = spread_to_dependents(&parts, reasons, "needs");
+
+        // A rule can only name earlier ones, so global rules come first, with all that they use.
+        let mut plan = Vec::from_iter(items.iter().zip(&names).zip(reasons).zip(flag_items_to_emit_first(items)));
+        plan.sort_by_key(|(_, is_early)| !is_early);
+
         let mut out = format!("\n// {source}\n");
-        for planned in self.plan_yara_items(items, &names) {
-            let part = &planned.item.part;
-            if let Some(reason) = planned.omission_reason {
+        for (((item, name), reason), is_early) in plan {
+            let part = &item.part;
+            if let Some(reason) = reason {
                 if part.kind == PartKind::Content {
                     out.push_str(&self.note(&escape_for_display(&part.name), &reason));
                 }
                 continue;
             }
 
-            let required_globals = if planned.is_early { &[] } else { globals.as_slice() };
-            let mut edits = build_rule_namespacing_edits(planned.item, planned.name_in_set, &names, required_globals);
-            edits.extend(self.deduplicate_import(planned.item));
+            let required_globals = if is_early { &[] } else { globals.as_slice() };
+            let mut edits = build_rule_namespacing_edits(item, name, &names, required_globals);
+            if part.kind == PartKind::Import && !self.imported.insert(part.name.clone()) {
+                edits.push((item.name.clone(), String::new()));
+            }
             append_with_edits(&mut out, text, part.range.clone(), edits);
             ensure_trailing_newline(&mut out);
         }
         out
-    }
-
-    /// Decides which items to omit, and in which order to write them. Reserves the external names that they use.
-    fn plan_yara_items<'a>(&mut self, items: &'a [yara::YaraItem], names: &'a [String]) -> Vec<PlannedYaraItem<'a>> {
-        let parts: Vec<&FilePart> = items.iter().map(|item| &item.part).collect();
-        let reasons = items.iter().map(|item| self.reserve_externals_or_explain_omission(item)).collect();
-        let reasons = spread_to_dependents(&parts, reasons, "needs");
-
-        let decisions = reasons.into_iter().zip(flag_items_to_emit_first(items));
-        let mut plan = Vec::with_capacity(items.len());
-        for ((item, name_in_set), (omission_reason, is_early)) in items.iter().zip(names).zip(decisions) {
-            plan.push(PlannedYaraItem { item, name_in_set, omission_reason, is_early });
-        }
-
-        // A rule can only name earlier ones, so global rules come first, with all that they use.
-        plan.sort_by_key(|planned| !planned.is_early);
-        plan
-    }
-
-    /// Records an import, and returns the edit that removes it if the set already has it.
-    fn deduplicate_import(&mut self, item: &yara::YaraItem) -> Option<Edit> {
-        let is_repeated = item.part.kind == PartKind::Import && !self.imported.insert(item.part.name.clone());
-        is_repeated.then(|| (item.name.clone(), String::new()))
     }
 
     /// Claims a name for a valid rule. Any other item gets an empty name.
@@ -278,12 +251,6 @@ impl RuleSet {
         let stem = name.get(..yara::NAME_BYTES_MAX - SUFFIX_BYTES).unwrap_or(name);
         self.claim_name(name, 0, |attempt| append_uuid_suffix(stem, uuid, attempt))
     }
-}
-
-/// Returns the edit that updates a reference, if its rule has another name in the set.
-fn build_reference_edit(name: &str, range: &Range<usize>, names: &BTreeMap<&str, SigmaNameUse>) -> Option<Edit> {
-    let target = names.get(name).filter(|target| target.name_in_set != name)?;
-    Some((range.clone(), target.name_in_set.clone()))
 }
 
 fn find_global_rules(items: &[yara::YaraItem]) -> Vec<usize> {

@@ -15,7 +15,7 @@ use super::document::{
 use super::{sigma, yara};
 use crate::formats::dependencies::index_dependents;
 use crate::formats::extract;
-use crate::formats::format::{ParseError, RebuildError, Warning};
+use crate::formats::format::{ParseError, RebuildError, Warning, new_unit};
 use crate::formats::intake::IntakeError;
 use crate::formats::misp::freetext::indicators;
 use crate::formats::signs::{self, RestrictionSigns};
@@ -35,7 +35,15 @@ pub(super) fn build_units(document: &WrappedFile, marked: &MarkedFile, uuid: Obj
     let mut units = Units::default();
 
     // The unit for the whole file comes first. It has an empty path, and no text to search for a tag.
-    push_unit_and_role_tag(&mut units, document, build_container(document, marked, uuid)?, &[], "");
+    let title = document.title.iter().map(|title| build_text_attribute(&[], "title", title));
+    let container = Unit {
+        kind: UnitKind::Container,
+        type_name: document.kind.name().to_owned() + "-file",
+        uuid: Some(uuid),
+        marking: marked.compute_part_marking(&marked.container)?,
+        attributes: std::iter::once(build_text_attribute(&[], KIND_KEY, document.kind.name())).chain(title).collect(),
+    };
+    push_unit_and_role_tag(&mut units, document, container, &[], "");
 
     // Derive all ids first, because a part lists the ids of the parts that it needs.
     let ids = derive_part_ids(&marked.parts, uuid);
@@ -54,7 +62,8 @@ pub(super) fn build_units(document: &WrappedFile, marked: &MarkedFile, uuid: Obj
             ("text", text),
             ("base64", document.base64.as_deref().unwrap_or_default()),
         ];
-        let attributes = build_non_empty_attributes(&place, &fields);
+        let filled = fields.iter().filter(|(_, value)| !value.is_empty());
+        let attributes = filled.map(|(key, value)| build_text_attribute(&place, key, value)).collect();
 
         // Give the unit its marking, the handling rules that decide who may receive it.
         let marking = marked.compute_part_marking(stated)?;
@@ -62,18 +71,6 @@ pub(super) fn build_units(document: &WrappedFile, marked: &MarkedFile, uuid: Obj
         push_unit_and_role_tag(&mut units, document, unit, &place, text);
     }
     Ok(units)
-}
-
-/// Builds the unit of the file as a whole, with its kind and title.
-fn build_container(document: &WrappedFile, marked: &MarkedFile, uuid: ObjectUuid) -> Result<Unit, ParseError> {
-    let title = document.title.iter().map(|title| build_text_attribute(&[], "title", title));
-    Ok(Unit {
-        kind: UnitKind::Container,
-        type_name: document.kind.name().to_owned() + "-file",
-        uuid: Some(uuid),
-        marking: marked.compute_part_marking(&marked.container)?,
-        attributes: std::iter::once(build_text_attribute(&[], KIND_KEY, document.kind.name())).chain(title).collect(),
-    })
 }
 
 /// Returns the kind and type name of a part's unit.
@@ -91,31 +88,19 @@ fn format_dependencies(part: &FilePart, ids: &[ObjectUuid]) -> String {
     part.needs.iter().filter_map(|at| ids.get(*at)).map(ObjectUuid::hyphenated).collect::<Vec<_>>().join(" ")
 }
 
-/// Builds an attribute for each field that is not empty.
-fn build_non_empty_attributes(place: &[PathStep], fields: &[(&str, &str)]) -> Vec<Attribute> {
-    let filled = fields.iter().filter(|(_, value)| !value.is_empty());
-    filled.map(|(key, value)| build_text_attribute(place, key, value)).collect()
-}
-
 /// Adds a unit, and then its `cresset:identifier` tag. A reviewer's answer overrides a tag in the unit's `text`.
 fn push_unit_and_role_tag(units: &mut Units, document: &WrappedFile, unit: Unit, place: &[PathStep], text: &str) {
     let in_text = ROLES.into_iter().filter_map(IdentifierRole::tag).find(|tag| text.contains(tag));
     let answer = unit.uuid.and_then(|uuid| document.answers.get(&uuid.hyphenated())).map(String::as_str);
-    let Some(tag) = answer.or(in_text) else {
-        units.push(unit);
-        return;
-    };
-
-    let tag_path = [place, &[PathStep::Key("tags".into()), PathStep::Ordinal(0)]].concat();
-    let tag_unit = Unit {
-        kind: UnitKind::Tag,
-        type_name: "tag".to_owned(),
-        uuid: None,
-        marking: unit.marking.clone(),
-        attributes: vec![build_text_attribute(&tag_path, "tag", tag)],
-    };
+    let tag = answer.or(in_text).map(|tag| {
+        let path = [place, &[PathStep::Key("tags".into()), PathStep::Ordinal(0)]].concat();
+        Unit {
+            attributes: vec![build_text_attribute(&path, "tag", tag)],
+            ..new_unit(UnitKind::Tag, "tag", &unit.marking)
+        }
+    });
     units.push(unit);
-    units.push(tag_unit);
+    units.extend(tag);
 }
 
 /// Derives part UUIDs that are stable across versions. Positions are not used, as they would reveal withheld rules.
@@ -340,7 +325,11 @@ impl MarkedFile {
         let mut inherited = handling_from_signs("file", &mut self.warnings, keep_only_restrictions(footer));
 
         for part in &self.parts {
-            let PartSigns { above, found } = PartSigns::find(text, part);
+            // A header consists only of comments. Text inside a rule can restrict it, but cannot give it a label.
+            let code_start = if part.kind == PartKind::Header { part.range.end } else { part.body.start };
+            let above = find_signs_in_range(text, part.range.start..code_start);
+            let inside = keep_only_restrictions(find_signs_in_range(text, code_start..part.range.end));
+            let found = part.signs.and(above).and(inside);
             let handling = derive_part_handling_from_signs(part, found, &mut self.warnings);
 
             // Signs cover the whole file if they say so, or are in one of its first two parts and that is not a rule.
@@ -350,7 +339,8 @@ impl MarkedFile {
 
             // A restriction above this part also covers all later ones, except those with a label of their own.
             inherited = inherited.merge(&handling_from_signs("file", &mut Vec::new(), keep_only_restrictions(above)));
-            self.stated.push(inherit_restrictions_and_confine_invalid(part, handling, &inherited));
+            let handling = if part.signs.label.is_none() { handling.merge(&inherited) } else { handling };
+            self.stated.push(if part.fault.is_some() { handling.limit_to_own_organisation() } else { handling });
         }
 
         self.warn_of_invalid_rules(text);
@@ -433,26 +423,6 @@ impl MarkedFile {
     }
 }
 
-/// The signs of restriction in one part of a rule file.
-struct PartSigns {
-    /// Those in the comments above its code.
-    above: RestrictionSigns,
-    /// All of them: in those comments, its fields and its code.
-    found: RestrictionSigns,
-}
-
-impl PartSigns {
-    fn find(text: &str, part: &FilePart) -> Self {
-        // A header consists only of comments.
-        let code_start = if part.kind == PartKind::Header { part.range.end } else { part.body.start };
-        let above = find_signs_in_range(text, part.range.start..code_start);
-
-        // Text inside a rule can restrict it, but cannot give it a label.
-        let inside = keep_only_restrictions(find_signs_in_range(text, code_start..part.range.end));
-        Self { above, found: part.signs.and(above).and(inside) }
-    }
-}
-
 fn find_signs_in_range(text: &str, range: Range<usize>) -> RestrictionSigns {
     signs::in_text(text.get(range).unwrap_or_default())
 }
@@ -472,16 +442,6 @@ fn derive_part_handling_from_signs(
     let Some(label) = part.unreadable_label.clone() else { return handling };
     warnings.push(Warning::HeldLabel { label, place });
     handling.merge(&StatedHandling::held_for_review())
-}
-
-/// Adds the inherited restrictions to an unlabelled part, and keeps an invalid one within its organisation.
-fn inherit_restrictions_and_confine_invalid(
-    part: &FilePart,
-    own: StatedHandling,
-    inherited: &StatedHandling,
-) -> StatedHandling {
-    let handling = if part.signs.label.is_none() { own.merge(inherited) } else { own };
-    if part.fault.is_some() { handling.limit_to_own_organisation() } else { handling }
 }
 
 /// The strictest stated TLP level.
