@@ -40,8 +40,7 @@ impl Formats {
 
     /// The category of an object, by its media type. In an unknown format it is content.
     pub fn category(&self, media_type: &str) -> FormatCategory {
-        let format = self.0.iter().find(|format| format.media_type() == media_type);
-        format.map_or(FormatCategory::Content, |format| format.category())
+        self.get(media_type).map_or(FormatCategory::Content, |format| format.category())
     }
 
     /// The format with this name or media type, in any case, unless it is internal.

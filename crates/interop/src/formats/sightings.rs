@@ -56,7 +56,8 @@ impl Format for SightingsFormat {
     }
 
     fn rebuild(&self, view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-        rebuild(view)
+        read(view)?;
+        serialise_units(view.units())
     }
 
     /// A batch uses MISP's keys.
@@ -215,15 +216,6 @@ fn parse_sighting(unit: &Unit) -> Option<MarkedSighting> {
     Some(MarkedSighting { sighting, is_passed_on: text(PASSED_ON).is_some(), marking: unit.marking.clone() })
 }
 
-/// Rebuilds the document of a view.
-///
-/// # Errors
-/// As [`read`].
-pub fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
-    read(view)?;
-    serialise_units(view.units())
-}
-
 fn serialise_units(units: &Units) -> Result<Vec<u8>, RebuildError> {
     let mut document = DocumentBuilder::default();
     for unit in units.iter() {
@@ -271,7 +263,7 @@ mod tests {
         assert_eq!(read(&view_of(&batch, |_| true)).unwrap(), all);
         let part = view_of(&batch, |unit| unit != 2);
         assert_eq!(read(&part).unwrap().len(), 2);
-        let document: serde_json::Value = serde_json::from_slice(&rebuild(&part).unwrap()).unwrap();
+        let document: serde_json::Value = serde_json::from_slice(&SightingsFormat.rebuild(&part).unwrap()).unwrap();
         assert_eq!(document["timestamp"], "7");
         assert_eq!(document["Sighting"].as_array().unwrap().len(), 2);
         assert_eq!(document["Sighting"][0]["type"], "1");

@@ -138,29 +138,28 @@ impl Format for MispFormat {
     }
 
     fn split<'n>(&self, native: &'n [u8]) -> Result<BTreeMap<[u8; 32], &'n [u8]>, ParseError> {
-        Ok(texts_of(native)?.into_iter().map(|(digest, text)| (digest, text.as_bytes())).collect())
+        let mut texts = BTreeMap::new();
+        for_each_event(&json::parse_large(native)?, &mut |event| {
+            let text = event.raw.as_bytes();
+            texts.insert(NATIVE.digest(&[text]), text);
+            Ok(())
+        })?;
+        Ok(texts)
     }
 
     fn superseded(&self, uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -> Result<CtiObject, ParseError> {
-        superseded(uuid, version, marking)
+        let uuid = uuid.hyphenated();
+        let event = format!(
+            r#"{{"Event":{{"uuid":"{uuid}","timestamp":"{version}","info":"{SUPERSEDED}","published":true}}}}"#
+        );
+        let mut object = self.parse(event.as_bytes())?;
+        object.units.change(|unit| unit.marking = marking.clone());
+        Ok(CtiObject { marking: marking.clone(), ..object })
     }
 }
 
-/// Title of the version that [`superseded`] makes.
+/// Title of the version that [`Format::superseded`] makes.
 pub const SUPERSEDED: &str = "Superseded by a version that is not shared with this hub";
-
-/// An empty version of an event, for hubs that hold an earlier one and get nothing of the newest.
-///
-/// # Errors
-/// As [`Format::parse`].
-pub fn superseded(uuid: ObjectUuid, version: ObjectVersion, marking: &Marking) -> Result<CtiObject, ParseError> {
-    let uuid = uuid.hyphenated();
-    let event =
-        format!(r#"{{"Event":{{"uuid":"{uuid}","timestamp":"{version}","info":"{SUPERSEDED}","published":true}}}}"#);
-    let mut object = MispFormat.parse(event.as_bytes())?;
-    object.units.change(|unit| unit.marking = marking.clone());
-    Ok(CtiObject { marking: marking.clone(), ..object })
-}
 
 pub fn require_misp_media_type(view: &VerifiedView) -> Result<(), RebuildError> {
     check_media_type(view, MISP_MEDIA_TYPE)
@@ -237,19 +236,6 @@ fn parse_event(document: &Value<'_>) -> Result<ParsedObject, ParseError> {
     let mut object = new_intelligence_object(MISP_MEDIA_TYPE, uuid, version, marking, units, document.raw.as_bytes());
     object.source = event.get("Orgc").and_then(|org| org.text_at("uuid")).map(Into::into);
     Ok(ParsedObject { object, warnings })
-}
-
-/// The text of each event in a document, by its [`CtiObject::native_digest`].
-///
-/// # Errors
-/// Fails if the document contains anything other than events.
-fn texts_of(native: &[u8]) -> Result<BTreeMap<[u8; 32], &str>, ParseError> {
-    let mut texts = BTreeMap::new();
-    for_each_event(&json::parse_large(native)?, &mut |event| {
-        texts.insert(NATIVE.digest(&[event.raw.as_bytes()]), event.raw);
-        Ok(())
-    })?;
-    Ok(texts)
 }
 
 /// Characters of a hyphenated UUID.
@@ -465,17 +451,12 @@ fn describe_element_counts(event: &Value<'_>, elements: &[(MispModel, &Value<'_>
     let attributes = elements.iter().filter(|(model, _)| *model == MispModel::Attribute).count();
     let others = elements.len().saturating_sub(attributes + usize::from(has_event));
 
-    let mut phrases = Vec::new();
-    if has_event {
-        phrases.push("the event".to_owned());
-    }
-    if attributes > 0 {
-        phrases.push(format!("{attributes} attributes"));
-    }
-    if others > 0 {
-        phrases.push(format!("{others} other elements"));
-    }
-    phrases.join(" and ")
+    let phrases = [
+        has_event.then(|| "the event".to_owned()),
+        (attributes > 0).then(|| format!("{attributes} attributes")),
+        (others > 0).then(|| format!("{others} other elements")),
+    ];
+    Vec::from_iter(phrases.into_iter().flatten()).join(" and ")
 }
 
 /// The tokens that name an element's own tags.
