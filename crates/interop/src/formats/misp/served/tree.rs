@@ -151,39 +151,19 @@ impl ServedEvent {
         let numbering = self.numbering.clone();
         let id_of = |uuid: &ObjectUuid| Value::from(numbering.number_of(uuid).to_string());
         let event_id = id_of(&self.uuid);
-        let mut object_id = Value::Null;
 
-        // For each element, choose its own id and those that link it to others, then overwrite these fields.
         self.for_each_element_mut(&mut |kind, uuid, fields| {
-            let ids = match kind {
+            let id = match kind {
                 // Attributes and objects have their ids already.
-                ElementKind::Attribute => return,
-                // Remember the ID for the object's references, which are visited next.
-                ElementKind::Object => {
-                    object_id = id_of(&uuid);
-                    return;
-                }
-                ElementKind::Report => vec![("id", id_of(&uuid)), ("event_id", event_id.clone())],
-
-                // A reference leads from its object to another element. "0" stands for an unreadable target.
-                ElementKind::Reference => {
-                    let target = ObjectUuid::parse_hyphenated(&scalar_to_string(fields.get("referenced_uuid")));
-                    let target_id = if let Ok(target) = target { id_of(&target) } else { "0".into() };
-                    vec![
-                        ("id", id_of(&uuid)),
-                        ("event_id", event_id.clone()),
-                        ("object_id", object_id.clone()),
-                        ("referenced_id", target_id),
-                    ]
-                }
+                ElementKind::Attribute | ElementKind::Object => return,
+                ElementKind::Report | ElementKind::Reference => id_of(&uuid),
                 // Proposals and notes are looked up among their own kind, so a number derived from the UUID is enough.
-                ElementKind::Proposal => {
-                    vec![("id", number_of(&uuid).to_string().into()), ("event_id", event_id.clone())]
-                }
-                _ => vec![("id", number_of(&uuid).to_string().into())],
+                _ => number_of(&uuid).to_string().into(),
             };
-
-            fields.extend(ids.into_iter().map(|(key, value)| (key.to_owned(), value)));
+            fields.insert("id".into(), id);
+            if matches!(kind, ElementKind::Report | ElementKind::Reference | ElementKind::Proposal) {
+                fields.insert("event_id".into(), event_id.clone());
+            }
         });
     }
 
