@@ -94,7 +94,11 @@ impl<'n, 'a> Normaliser<'n, 'a> {
         // order.
         let new_fields =
             [("uuid", new_uuid.map(|uuid| uuid.hyphenated())), ("category", new_category.map(str::to_owned))];
-        self.prepend_absent_fields(element, &new_fields);
+        for (key, text) in &new_fields {
+            if let (Some(text), None) = (text, element.get(key)) {
+                self.splice.insert_at_container_start(element.raw, &format!("\"{key}\":\"{text}\","));
+            }
+        }
 
         // The element's children derive their UUIDs from this one.
         let uuid = new_uuid.or_else(|| element.get("uuid").and_then(parse_uuid)).unwrap_or(ObjectUuid([0; 16]));
@@ -102,17 +106,6 @@ impl<'n, 'a> Normaliser<'n, 'a> {
             match new_fields.iter().find(|(name, _)| *name == key) {
                 Some((_, Some(text))) => self.replace_with_string(value, text),
                 _ => self.normalise_field(element, &uuid, key, value),
-            }
-        }
-    }
-
-    /// Adds each field that has a new text, and that the element lacks, at the element's start.
-    fn prepend_absent_fields(&mut self, element: &Value<'_>, new_fields: &[(&str, Option<String>)]) {
-        for (key, text) in new_fields {
-            if let Some(text) = text
-                && element.get(key).is_none()
-            {
-                self.splice.insert_at_container_start(element.raw, &format!("\"{key}\":\"{text}\","));
             }
         }
     }
@@ -385,56 +378,27 @@ impl PendingEdits {
             return;
         }
 
-        let mut rewriter = InPlaceRewriter::new(text, self.inserted.len());
-        let mut inserted = self.inserted.as_bytes();
-        for edit in self.list {
-            let (replacement, rest) = inserted.split_at(edit.inserted as usize);
-            rewriter.copy_original_until(edit.start);
-            rewriter.replace_next_bytes(edit.removed as usize, replacement);
-            inserted = rest;
-        }
-        rewriter.finish();
-    }
-}
-
-/// Rewrites a text from left to right within its own buffer.
-struct InPlaceRewriter<'t> {
-    text: &'t mut Vec<u8>,
-    /// Where the original text begins in the buffer.
-    shift: usize,
-    /// An offset into the original text.
-    read: usize,
-    /// An offset into the result.
-    written: usize,
-}
-
-impl<'t> InPlaceRewriter<'t> {
-    /// Moves the text right by `shift`, the total length to insert, so that writing never overtakes reading.
-    fn new(text: &'t mut Vec<u8>, shift: usize) -> Self {
+        // Move the text right by the total length to insert, so that writing never overtakes reading.
         let length = text.len();
+        let shift = self.inserted.len();
         text.reserve_exact(shift + "[]".len()); // The caller may wrap the result in brackets.
         text.resize(length + shift, 0);
         text.copy_within(..length, shift);
-        Self { text, shift, read: 0, written: 0 }
-    }
 
-    fn copy_original_until(&mut self, end: usize) {
-        self.text.copy_within(self.read + self.shift..end + self.shift, self.written);
-        self.written += end - self.read;
-        self.read = end;
-    }
+        let mut inserted = self.inserted.bytes();
+        let mut read = 0;
+        let mut written = 0;
+        let end = SpliceEdit { start: length, removed: 0, inserted: 0 };
+        for edit in self.list.into_iter().chain([end]) {
+            text.copy_within(shift + read..shift + edit.start, written);
+            written += edit.start - read;
+            read = edit.start + edit.removed as usize;
 
-    fn replace_next_bytes(&mut self, count: usize, replacement: &[u8]) {
-        for (target, byte) in self.text.iter_mut().skip(self.written).zip(replacement) {
-            *target = *byte;
+            for (target, byte) in text.iter_mut().skip(written).take(edit.inserted as usize).zip(&mut inserted) {
+                *target = byte;
+            }
+            written += edit.inserted as usize;
         }
-        self.written += replacement.len();
-        self.read += count;
-    }
-
-    /// Copies the text after the last edit, and cuts off the spare room.
-    fn finish(mut self) {
-        self.copy_original_until(self.text.len() - self.shift);
-        self.text.truncate(self.written);
+        text.truncate(written);
     }
 }

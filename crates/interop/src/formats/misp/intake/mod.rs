@@ -267,14 +267,17 @@ fn visit_nested_events<'a>(text: &[u8], value: &Value<'a>, visit: Visit<'_, 'a>)
         }
         (Kind::Object(members), Some(response)) if members.len() == 1 => visit_nested_events(text, response, visit),
         _ => {
-            check_event(value).map_err(|(error, token)| error.with_position(text, find_token_offset(text, token)))?;
+            check_event(text, value)?;
             visit(value)
         }
     }
 }
 
-/// Checks that a value is a complete event. An error includes the offending token.
-fn check_event<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
+/// Checks that a value in `text` is a complete event.
+fn check_event(text: &[u8], document: &Value<'_>) -> Result<(), IntakeError> {
+    let fail_at_value = |cause: &str, hint, value: &Value<'_>| {
+        Err(IntakeError::new(cause, hint).with_position(text, find_token_offset(text, value.raw)))
+    };
     let event = strip_event_wrapper(document);
 
     // An index entry has the event's UUID and version, so publishing it would replace the real event.
@@ -318,14 +321,9 @@ fn check_event<'a>(document: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
     Ok(())
 }
 
-/// Fails with the token of `value` as the place of the error.
-fn fail_at_value<'a>(cause: &str, hint: &'static str, value: &Value<'a>) -> Result<(), (IntakeError, &'a str)> {
-    Err((IntakeError::new(cause, hint), value.raw))
-}
-
 /// Whether this is an entry of MISP's event index, which has an event's metadata without its content.
 fn is_event_index_entry(event: &Value<'_>) -> bool {
-    if ["Attribute", "Object", "EventReport"].iter().any(|list| event.get(list).is_some()) {
+    if ELEMENT_LISTS.iter().any(|list| event.get(list).is_some()) {
         return false;
     }
     let count = event.get("attribute_count").and_then(Value::text_or_number);
