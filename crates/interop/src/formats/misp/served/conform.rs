@@ -44,7 +44,10 @@ pub(super) fn normalise_tag_list(element: &mut Fields) {
 
 /// Repairs an element. Returns `false` if a required field has no default. `timestamp` is the event's.
 fn repair_element(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> bool {
-    remove_reserved_fields(element, kind);
+    let reserved: Vec<String> = element.keys().filter(|key| kind.is_reserved(key)).cloned().collect();
+    for key in &reserved {
+        replace_field_recording_original(element, key, None);
+    }
 
     // Repair each field by its rule, descending into nested records.
     let mut is_usable = true;
@@ -63,14 +66,6 @@ fn repair_element(element: &mut Fields, kind: RecordSchema, timestamp: u64) -> b
         _ => {}
     }
     is_usable
-}
-
-/// Removes the fields whose names clients would misinterpret.
-fn remove_reserved_fields(element: &mut Fields, kind: RecordSchema) {
-    let reserved: Vec<String> = element.keys().filter(|key| kind.is_reserved(key)).cloned().collect();
-    for key in &reserved {
-        replace_field_recording_original(element, key, None);
-    }
 }
 
 /// Repairs one field, list or nested record. Returns whether the element stays usable.
@@ -110,10 +105,6 @@ enum FieldRepair {
 }
 
 impl FieldRepair {
-    fn accept_if_valid_or(is_valid: bool, otherwise: Self) -> Self {
-        if is_valid { Self::Valid } else { otherwise }
-    }
-
     fn replace_with(text: &str) -> Self {
         Self::Replaced(Some(text.into()))
     }
@@ -134,7 +125,7 @@ impl FieldRepair {
 }
 
 fn repair_field(element: &mut Fields, key: &str, rule: FieldRule, timestamp: u64) -> bool {
-    use self::FieldRule::{Name, Required, RequiredModel, Score, Text};
+    use FieldRule::{Name, RequiredModel, Score};
     let outcome = match (element.get(key), rule) {
         (None, Text(_) | Name | Required | Score | RequiredModel) => choose_repair(&Value::Null, rule, timestamp),
         (None, _) => FieldRepair::Valid,
@@ -165,28 +156,26 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
         {
             Valid
         }
-        FieldRule::NotNull => FieldRepair::accept_if_valid_or(!value.is_null(), Replaced(None)),
+
+        // Values that fit their rule. A model names the kind of element that a note refers to, such as `Attribute`.
+        FieldRule::NotNull if !value.is_null() => Valid,
+        FieldRule::Name if text.is_some_and(is_valid_template_name) => Valid,
+        FieldRule::Base64 if text.is_some_and(is_base64) => Valid,
+        FieldRule::Model | FieldRule::RequiredModel if text.is_some_and(accepts_analyst_data) => Valid,
+        Flag if value.is_boolean() => Valid,
+        Integer if parse_integer(value).is_some() => Valid,
+        FieldRule::Score if parse_integer(value).is_some_and(|score| score <= 100) => Valid,
+
+        // Values that do not.
+        FieldRule::NotNull | FieldRule::Base64 | FieldRule::Model | Integer => Replaced(None),
+        FieldRule::RequiredModel | FieldRule::Score => Unusable,
+        FieldRule::Name => FieldRepair::replace_with("unknown"),
+        Flag => Converted(is_true(Some(value)).into()),
 
         // Texts. The last argument of each call is the repair to use if the value does not fit.
         Text(default) => FieldRepair::convert_to_text_or(value, FieldRepair::replace_with(default)),
         FieldRule::OptionalText => FieldRepair::convert_to_text_or(value, Replaced(Some(Value::Null))),
         Required => FieldRepair::convert_to_text_or(value, Unusable),
-        FieldRule::Name => FieldRepair::accept_if_valid_or(
-            text.is_some_and(is_valid_template_name),
-            FieldRepair::replace_with("unknown"),
-        ),
-        FieldRule::Base64 => FieldRepair::accept_if_valid_or(text.is_some_and(is_base64), Replaced(None)),
-
-        // A model names the kind of element that a note or relationship refers to, such as `Attribute`.
-        FieldRule::Model => FieldRepair::accept_if_valid_or(text.is_some_and(accepts_analyst_data), Replaced(None)),
-        FieldRule::RequiredModel => FieldRepair::accept_if_valid_or(text.is_some_and(accepts_analyst_data), Unusable),
-
-        // Flags and numbers.
-        Flag => FieldRepair::accept_if_valid_or(value.is_boolean(), Converted(is_true(Some(value)).into())),
-        Integer => FieldRepair::accept_if_valid_or(parse_integer(value).is_some(), Replaced(None)),
-        FieldRule::Score => {
-            FieldRepair::accept_if_valid_or(parse_integer(value).is_some_and(|score| score <= 100), Unusable)
-        }
         FieldRule::Level { min, max, default } => match parse_integer(value) {
             Some(level) if (min..=max).contains(&level) => {
                 FieldRepair::convert_unless_canonical(value, level.to_string())
@@ -194,21 +183,7 @@ fn choose_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair 
             _ => FieldRepair::replace_with(default),
         },
 
-        Timestamp | FieldRule::Date | FieldRule::Seen | FieldRule::LocalTime => {
-            choose_time_repair(value, rule, timestamp)
-        }
-
-        // Nested records are repaired field by field.
-        List(_) | One(_) => Valid,
-    }
-}
-
-/// Decides how to repair a date or time. The event's `timestamp` stands in for a required one that is unreadable.
-fn choose_time_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRepair {
-    use FieldRepair::{Replaced, Valid};
-
-    let text = value.as_str();
-    match rule {
+        // Times. The event's `timestamp` stands in for a required one that is unreadable.
         Timestamp => match timestamps::parse_event_time(value) {
             Some(seconds) => FieldRepair::convert_unless_canonical(value, seconds.to_string()),
             None => FieldRepair::replace_with(&timestamp.to_string()),
@@ -225,7 +200,9 @@ fn choose_time_repair(value: &Value, rule: FieldRule, timestamp: u64) -> FieldRe
         FieldRule::LocalTime => {
             Replaced(timestamps::parse_event_time(value).map(|time| timestamps::format_without_offset(time).into()))
         }
-        _ => Valid,
+
+        // Nested records are repaired field by field.
+        List(_) | One(_) => Valid,
     }
 }
 

@@ -3,7 +3,7 @@
 //! MISP has one distribution for an element and all its fields. A reader who may see a title, comment or tag that is more
 //! restricted gets the whole element under that restriction: otherwise that reader's server would pass the part on.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use cresset_protocol::ids::{GroupId, ObjectUuid};
 use cresset_protocol::object::cti::{PathStep, Unit, UnitKind};
@@ -100,20 +100,18 @@ impl EventLabels {
         let event = tighten_markings_from_parts(units, container, &mut elements, &mut others, &mut nameless);
 
         // Most elements have one of a few markings, so convert each marking once and refer to it by index.
-        let mut indices = BTreeMap::new();
-        for marking in elements.values().chain(others.values()) {
-            indices.insert(marking, 0);
-        }
-        for (position, index) in indices.values_mut().enumerate() {
-            *index = position;
-        }
+        let distinct = BTreeSet::from_iter(elements.values().chain(others.values()));
+        let indices: BTreeMap<&Marking, usize> = distinct.into_iter().zip(0..).collect();
+        let index_by_uuid = |markings: &HashMap<ObjectUuid, Marking>| {
+            markings.iter().filter_map(|(uuid, marking)| Some((*uuid, *indices.get(marking)?))).collect()
+        };
 
         Self {
             container: ElementLabels::from_marking(&event),
             without_uuid: ElementLabels::from_marking(&nameless),
             distinct: indices.keys().map(|marking| ElementLabels::from_marking(marking)).collect(),
-            by_uuid: map_uuids_to_marking_indices(&elements, &indices),
-            others: map_uuids_to_marking_indices(&others, &indices),
+            by_uuid: index_by_uuid(&elements),
+            others: index_by_uuid(&others),
         }
     }
 
@@ -135,13 +133,6 @@ impl EventLabels {
 fn merge_marking(markings: &mut HashMap<ObjectUuid, Marking>, uuid: ObjectUuid, marking: &Marking, event: &Marking) {
     let merged = marking.merge(markings.get(&uuid).unwrap_or(event));
     markings.insert(uuid, merged);
-}
-
-fn map_uuids_to_marking_indices(
-    markings: &HashMap<ObjectUuid, Marking>,
-    indices: &BTreeMap<&Marking, usize>,
-) -> HashMap<ObjectUuid, usize> {
-    markings.iter().filter_map(|(uuid, marking)| Some((*uuid, *indices.get(marking)?))).collect()
 }
 
 /// Tightens the marking (handling rules) of each MISP element with the audience limits of its title, comments and

@@ -4,7 +4,7 @@ use cresset_protocol::ids::{GroupId, ObjectUuid};
 use serde_json::Value;
 
 use super::event::{GroupDescriptions, ServedEvent};
-use super::fields::{Fields, portable_uuid, uuid_of};
+use super::fields::{Fields, portable_uuid, text_field, uuid_of};
 use super::markings::{ElementLabels, EventLabels};
 use crate::formats::misp::Distribution;
 
@@ -47,7 +47,16 @@ impl GroupRestorer<'_> {
             let Value::Array(members) = value else { continue };
             for element in members.iter_mut().filter_map(Value::as_object_mut) {
                 let group = self.find_member_group(list, element);
-                self.restore_distribution(element, group, parent_group);
+                let inherit = Distribution::Inherit.to_level_string();
+                match group {
+                    Some(_) if group == parent_group => drop(element.insert("distribution".into(), inherit.into())),
+                    Some(group) => self.set_group(element, group),
+                    // The element is stricter than its parent's group, so it must not inherit.
+                    None if parent_group.is_some() && text_field(element, "distribution") == inherit => {
+                        element.insert("distribution".into(), Distribution::Organisation.to_level_string().into());
+                    }
+                    None => {}
+                }
                 self.restore_descendant_sharing_groups(element, group.or(parent_group));
             }
         }
@@ -61,22 +70,6 @@ impl GroupRestorer<'_> {
             _ => return None,
         };
         self.find_group(labels)
-    }
-
-    fn restore_distribution(&self, element: &mut Fields, group: Option<GroupId>, parent_group: Option<GroupId>) {
-        let inherits =
-            element.get("distribution").is_some_and(|level| *level == Distribution::Inherit.to_level_string());
-        match group {
-            Some(_) if group == parent_group => {
-                element.insert("distribution".into(), Distribution::Inherit.to_level_string().into());
-            }
-            Some(group) => self.set_group(element, group),
-            // The element is stricter than its parent's group, so it must not inherit.
-            None if parent_group.is_some() && inherits => {
-                element.insert("distribution".into(), Distribution::Organisation.to_level_string().into());
-            }
-            None => {}
-        }
     }
 }
 
