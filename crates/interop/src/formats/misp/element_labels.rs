@@ -64,7 +64,11 @@ pub(super) fn read_member_labels(
     };
 
     // The role says whose value this is. The more protected one wins, such as victim over attacker.
-    labels.role = labels.role.max(find_member_role(member, model, parent));
+    labels.role = labels.role.max(match model {
+        MispModel::Object => parent.attack_targets.infer_object_role(member),
+        MispModel::Attribute | MispModel::Proposal => Some(derive_attribute_role(member, parent)),
+        _ => None,
+    });
 
     // A galaxy is a catalogue, and clusters are its entries. MISP shows it only to those who see one of them.
     if model == MispModel::Galaxy {
@@ -77,15 +81,6 @@ pub(super) fn read_member_labels(
     // Do not share what MISP itself never sends to other servers, or what does not belong to this event.
     let is_local = is_never_synchronised(member, model) || parent.find_foreign_reason(member, model).is_some();
     Ok(if is_local { labels.limit_to_own_organisation() } else { labels })
-}
-
-/// Says whom a list member identifies, such as an attacker or a victim.
-fn find_member_role(member: &Value<'_>, model: MispModel, parent: &ListContext<'_>) -> Option<IdentifierRole> {
-    match model {
-        MispModel::Object => parent.attack_targets.infer_object_role(member),
-        MispModel::Attribute | MispModel::Proposal => Some(derive_attribute_role(member, parent)),
-        _ => None,
-    }
 }
 
 /// The labels that all clusters of a galaxy have. MISP shows a galaxy only to those who see one of its clusters.

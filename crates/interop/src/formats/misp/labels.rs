@@ -88,14 +88,9 @@ pub(super) fn read_nested_labels(
 ) -> Result<Option<StatedHandling>, ParseError> {
     let has_own = TAG_KEYS.iter().any(|key| field.get(key).is_some_and(|tags| !is_empty_value(tags)));
     let mut all = if has_own { Some(read_element_labels(field, place, outer, warnings)?) } else { None };
-
-    let children = field.fields().map(|(_, child)| Cow::Borrowed(child)).chain(field.members());
-    for child in children {
-        let Some(labels) = read_nested_labels(&child, place, outer, warnings)? else { continue };
-        all = Some(match all {
-            Some(earlier) => earlier.merge(&labels),
-            None => labels,
-        });
+    for child in field.fields().map(|(_, child)| Cow::Borrowed(child)).chain(field.members()) {
+        let inside = read_nested_labels(&child, place, outer, warnings)?;
+        all = all.into_iter().chain(inside).reduce(|earlier, labels| earlier.merge(&labels));
     }
     Ok(all)
 }
@@ -124,13 +119,26 @@ const LABEL_BYTES_MAX: usize = 4096;
 /// Reads the restrictions from distribution and sharing group. Numeric group IDs are server-local and ignored.
 fn read_handling_from_distribution(element: &Value<'_>, place: &str, warnings: &mut Vec<Warning>) -> StatedHandling {
     let group = read_sharing_group(element);
-    let distribution =
-        parse_distribution_level(element.get("distribution"), group.map(Distribution::SharingGroup), place)
-            .unwrap_or_else(|warning| {
-                // A level that cannot be understood counts as the narrowest one.
-                warnings.push(warning);
-                Distribution::Organisation
+    let level = element.get("distribution");
+    let distribution = match (level.and_then(Value::text_or_number).as_deref(), group) {
+        (Some("0"), _) => Distribution::Organisation,
+        (Some("1"), _) => Distribution::Community,
+        (Some("2"), _) => Distribution::ConnectedCommunities,
+        (Some("3"), _) => Distribution::All,
+        (Some("4"), Some(group)) => Distribution::SharingGroup(group),
+        (Some("5" | ""), _) => Distribution::Inherit,
+        (None, _) if level.is_none_or(|level| level.raw == "null") => Distribution::Inherit,
+        // A level that cannot be understood counts as the narrowest one.
+        (level, _) => {
+            let place = place.to_owned();
+            warnings.push(if level == Some("4") {
+                Warning::SharingGroupWithoutUuid { place }
+            } else {
+                Warning::UnknownDistribution { place }
             });
+            Distribution::Organisation
+        }
+    };
 
     // A sharing group restricts the element even if the level does not refer to it.
     match (group, distribution) {
@@ -139,24 +147,6 @@ fn read_handling_from_distribution(element: &Value<'_>, place: &str, warnings: &
             warnings.push(Warning::UnusedSharingGroup { place: place.to_owned() });
             distribution.to_handling().merge(&Distribution::SharingGroup(group).to_handling())
         }
-    }
-}
-
-/// Parses MISP's numeric distribution level. Level 4 stands for the element's sharing `group`.
-fn parse_distribution_level(
-    level: Option<&Value<'_>>,
-    group: Option<Distribution>,
-    place: &str,
-) -> Result<Distribution, Warning> {
-    match level.and_then(Value::text_or_number).as_deref() {
-        Some("0") => Ok(Distribution::Organisation),
-        Some("1") => Ok(Distribution::Community),
-        Some("2") => Ok(Distribution::ConnectedCommunities),
-        Some("3") => Ok(Distribution::All),
-        Some("4") => group.ok_or_else(|| Warning::SharingGroupWithoutUuid { place: place.to_owned() }),
-        Some("5" | "") => Ok(Distribution::Inherit),
-        None if level.is_none_or(|level| level.raw == "null") => Ok(Distribution::Inherit),
-        _ => Err(Warning::UnknownDistribution { place: place.to_owned() }),
     }
 }
 

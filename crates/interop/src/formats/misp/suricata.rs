@@ -118,7 +118,13 @@ fn build_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> 
             let (host, _) = value.split_once('|')?;
             build_host_name_signatures(host, SubdomainMatch::Alone)
         }
-        "domain|ip" => build_domain_and_ip_signatures(value),
+        // An invalid address is left out.
+        "domain|ip" => {
+            let (domain, address) = value.split_once('|')?;
+            let mut all = build_host_name_signatures(domain, SubdomainMatch::AndBelow)?;
+            all.extend(build_address_signature("ip-dst", address));
+            Some(all)
+        }
 
         // Content of HTTP, TLS and SMTP.
         "url" => build_url_signatures(value),
@@ -126,19 +132,14 @@ fn build_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignature>> 
             let options = format!("http.user_agent; {}", format_anchored_match(value, CaseMatch::Exact)?);
             Some(vec![RuleSignature::new_outgoing("http", "user agent", options)])
         }
-        "ja3-fingerprint-md5" => Some(vec![build_ja3_signature(value)?]),
+        "ja3-fingerprint-md5" if value.len() == 32 && value.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+            let pattern = format_content_option(value.to_ascii_lowercase().as_bytes())?;
+            Some(vec![RuleSignature::new_outgoing("tls", "JA3", format!("ja3.hash; {pattern}"))])
+        }
         "filename" | "email-attachment" => build_file_signatures(type_name, value),
 
         _ => None,
     }
-}
-
-/// Detects both halves of a `domain|ip` value. An invalid address is left out.
-fn build_domain_and_ip_signatures(value: &str) -> Option<Vec<RuleSignature>> {
-    let (domain, address) = value.split_once('|')?;
-    let mut all = build_host_name_signatures(domain, SubdomainMatch::AndBelow)?;
-    all.extend(build_address_signature("ip-dst", address));
-    Some(all)
 }
 
 /// Detects a file by its name in mail, and also in HTTP unless its type says that it is an attachment.
@@ -147,16 +148,6 @@ fn build_file_signatures(type_name: &str, value: &str) -> Option<Vec<RuleSignatu
     let mail = RuleSignature::new("smtp any any -> any any", "attachment", options.clone());
     let web = RuleSignature::new("http any any -> any any", "file", options);
     Some(if type_name == "filename" { vec![web, mail] } else { vec![mail] })
-}
-
-fn build_ja3_signature(value: &str) -> Option<RuleSignature> {
-    let is_md5 = value.len() == 32 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
-    if !is_md5 {
-        return None;
-    }
-
-    let pattern = format_content_option(value.to_ascii_lowercase().as_bytes())?;
-    Some(RuleSignature::new_outgoing("tls", "JA3", format!("ja3.hash; {pattern}")))
 }
 
 /// Detects traffic to or from an address, on any port unless the value has the form `address|port`.
@@ -193,7 +184,15 @@ enum SubdomainMatch {
 /// Signatures for a name in DNS queries, TLS SNI and the HTTP `Host` header.
 fn build_host_name_signatures(value: &str, names: SubdomainMatch) -> Option<Vec<RuleSignature>> {
     let name = normalise_host_name(value)?;
-    let match_options = |buffer: &str, case: CaseMatch| format_host_name_match(buffer, &name, names, case);
+    let match_options = |buffer: &str, case: CaseMatch| {
+        Some(match names {
+            SubdomainMatch::Alone => format!("{buffer}; {}", format_anchored_match(&name, case)?),
+            SubdomainMatch::AndBelow => {
+                let suffix = format_content_option(format!(".{name}").as_bytes())?;
+                format!("{buffer}; dotprefix; {suffix}{}endswith; ", case.to_rule_option())
+            }
+        })
+    };
 
     Some(vec![
         RuleSignature::new("dns any any -> any any", "question for", match_options("dns.query", CaseMatch::Any)?),
@@ -201,17 +200,6 @@ fn build_host_name_signatures(value: &str, names: SubdomainMatch) -> Option<Vec<
         // Suricata lower-cases `http.host` itself, and rejects `nocase` for it.
         RuleSignature::new_outgoing("http", "HTTP to", match_options("http.host", CaseMatch::Exact)?),
     ])
-}
-
-/// Options that match a host name in one of Suricata's buffers, such as `dns.query`.
-fn format_host_name_match(buffer: &str, name: &str, names: SubdomainMatch, case: CaseMatch) -> Option<String> {
-    if names == SubdomainMatch::Alone {
-        let options = format_anchored_match(name, case)?;
-        return Some(format!("{buffer}; {options}"));
-    }
-
-    let suffix = format_content_option(format!(".{name}").as_bytes())?;
-    Some(format!("{buffer}; dotprefix; {suffix}{}endswith; ", case.to_rule_option()))
 }
 
 /// Validates a DNS name and converts it to lower case.

@@ -192,42 +192,23 @@ impl EventSplitter {
                 self.add_embedded_record_list(value, key, model, parent)
             }
             (Kind::Object(_), ..) if is_group => self.add_sharing_group(value, parent),
-            _ => self.add_local_or_nonconforming_field(value, key, parent),
-        }
-    }
 
-    /// Adds a field that is only for the users of its server, or does not fit the format.
-    fn add_local_or_nonconforming_field(
-        &mut self,
-        value: &Value<'_>,
-        key: &str,
-        parent: &CurrentElement<'_>,
-    ) -> Result<(), ParseError> {
-        if parent.model.field_kind(key) == Some(MispFieldKind::Local) {
-            return self.add_local_field(value, key, parent);
-        }
+            // What is only for the users of its server. The lists in a copy have the markings of another event.
+            (_, Some(MispFieldKind::Local), _) => self.add_local_field(value, key, parent),
+            (.., Some(_)) if parent.is_part => self.add_local_field(value, key, parent),
 
-        match MispModel::from_list_key(key) {
-            // The lists in a copy have the markings of another event.
-            Some(_) if parent.is_part => self.add_local_field(value, key, parent),
-            Some(model) if model != MispModel::Tag && is_event_attribute_or_object(parent.model) => {
-                self.hold_malformed_list_for_review(value, key, parent)
+            // A malformed list of elements is held for review, because any labels in it cannot be located.
+            (.., Some(model))
+                if model != MispModel::Tag
+                    && matches!(parent.model, MispModel::Event | MispModel::Attribute | MispModel::Object) =>
+            {
+                self.warnings.push(Warning::NoElement { place: key.to_lowercase() });
+                let marking = parent.labels.merge(&StatedHandling::held_for_review()).to_marking()?;
+                let unit = self.open_unit(UnitKind::Other, key.to_owned(), None, &marking);
+                self.add_value_to_unit(value, unit)
             }
             _ => self.add_unknown_field(value, key, parent.model.name(), parent),
         }
-    }
-
-    /// Holds a malformed element list for review, because any labels in it cannot be located.
-    fn hold_malformed_list_for_review(
-        &mut self,
-        member: &Value<'_>,
-        key: &str,
-        outer: &CurrentElement<'_>,
-    ) -> Result<(), ParseError> {
-        self.warnings.push(Warning::NoElement { place: key.to_lowercase() });
-        let marking = outer.labels.merge(&StatedHandling::held_for_review()).to_marking()?;
-        let unit = self.open_unit(UnitKind::Other, key.to_owned(), None, &marking);
-        self.add_value_to_unit(member, unit)
     }
 
     /// Handles a free-form field, which gets its own unit only if it contains labels.
@@ -318,7 +299,10 @@ impl EventSplitter {
 
         for member in list.members() {
             let member = &*member;
-            self.count_and_limit_invalid_members(member, kind)?;
+            self.invalid_members += usize::from(kind != UnitKind::Tag && !member.is_object());
+            if self.invalid_members > MISFITS_MAX {
+                return Err(not_misp_error("its lists contain too many values that are not elements"));
+            }
             let labels = self.resolve_member_labels(member, model, &place, parent)?;
             let marking = reuse_parent_marking_if_equal(labels.to_marking()?, parent.marking);
 
@@ -333,25 +317,10 @@ impl EventSplitter {
             self.path.pop();
 
             if parent.unit == CONTAINER {
-                self.finish_top_level_element();
+                // Path bytes are limited for each top-level element.
+                self.finished_units.extend(self.open.drain(CONTAINER + 1..));
+                self.paths_done = self.paths;
             }
-        }
-        Ok(())
-    }
-
-    /// Closes all units but the container, and restarts the count of path bytes, which is limited for each element.
-    fn finish_top_level_element(&mut self) {
-        self.finished_units.extend(self.open.drain(CONTAINER + 1..));
-        self.paths_done = self.paths;
-    }
-
-    /// Counts a list member that is not an element, and refuses an event with too many.
-    fn count_and_limit_invalid_members(&mut self, member: &Value<'_>, kind: UnitKind) -> Result<(), ParseError> {
-        if kind != UnitKind::Tag && !member.is_object() {
-            self.invalid_members += 1;
-        }
-        if self.invalid_members > MISFITS_MAX {
-            return Err(not_misp_error("its lists contain too many values that are not elements"));
         }
         Ok(())
     }
@@ -501,10 +470,6 @@ fn is_creator_email_or_login(model: MispModel, key: &str, value: &Value<'_>) -> 
 /// Shares the parent's allocation if it can, because later passes compare shared markings by pointer.
 fn reuse_parent_marking_if_equal(marking: Marking, parent: &Marking) -> Marking {
     if marking == *parent { parent.clone() } else { marking }
-}
-
-const fn is_event_attribute_or_object(model: MispModel) -> bool {
-    matches!(model, MispModel::Event | MispModel::Attribute | MispModel::Object)
 }
 
 /// The unit's MISP type name. It is never a value, and its length is bounded.
