@@ -146,7 +146,7 @@ impl Formats {
         let file_name = about.file_name.unwrap_or_default();
         let options = list::ListReadOptions { title, file_name, columns, encoding: list.encoding, feed };
         let detected = match about.format {
-            _ if is_blank_edition => DetectedFile::Imported(list_to_document(list::import_list_file(b"\n", options)?)?),
+            _ if is_blank_edition => list_to_document(list::import_list_file(b"\n", options)?)?,
             Some(name) => self.read_as_named_format(name, file, options, bytes_max)?,
             None => self.read_as_detected_format(file, options, bytes_max)?,
         };
@@ -171,7 +171,7 @@ impl Formats {
     ) -> Result<DetectedFile<'_>, IntakeError> {
         if name.eq_ignore_ascii_case(LIST) {
             let content = if extract::is_archive_document_or_mail(&file) { file } else { decode(file, bytes_max)? };
-            return list_to_document(list::import_list_file(&content, options)?).map(DetectedFile::Imported);
+            return list_to_document(list::import_list_file(&content, options)?);
         }
         if options.feed.is_some() {
             return Err(IntakeError::new("a feed must be a list", "leave out `--format`"));
@@ -193,20 +193,25 @@ impl Formats {
     ) -> Result<DetectedFile<'_>, IntakeError> {
         // Archives, office documents, PDF and mail are read as lists, also when they come out of gzip.
         if extract::is_archive_document_or_mail(&file) {
-            return import_as_list(&file, options, true).map(DetectedFile::Imported);
+            return import_as_list(&file, options, true);
         }
         refuse_unsupported_file_types(&file)?;
         let text = decode(file, bytes_max)?;
         if extract::is_archive_document_or_mail(&text) {
-            return import_as_list(&text, options, true).map(DetectedFile::Imported);
+            return import_as_list(&text, options, true);
         }
 
         self.refuse_prefixed_json(&text)?;
-        if options.feed.is_some() && list::may_be_json_records(&text) && !list::is_n6_stix1_or_openioc(&text) {
-            return import_as_list(&text, options, false).map(DetectedFile::Imported);
-        }
         if options.feed.is_some() {
-            self.reject_non_list_feed_content(&text)?;
+            let is_structured = list::is_n6_stix1_or_openioc(&text);
+            if !is_structured && list::may_be_json_records(&text) {
+                return import_as_list(&text, options, false);
+            }
+            // A document of any format can carry the fields of a record too.
+            if self.recognise(&text).is_some() || (!is_structured && is_blank_or_json_or_xml(&text)) {
+                let cause = "it is not a list of indicators, but blank, a web page or a document of another format";
+                return Err(IntakeError::new(cause, "check that the download is not an error page"));
+            }
         }
         self.read_text_as_detected_format(text, options)
     }
@@ -228,37 +233,20 @@ impl Formats {
         }
 
         if list::is_n6_stix1_or_openioc(&text) {
-            list_to_document(list::import_list_file(&text, options)?).map(DetectedFile::Imported)
+            list_to_document(list::import_list_file(&text, options)?)
         } else if list::may_be_json_records(&text) {
-            self.read_as_records_or_misp(text, options)
+            // If the JSON is invalid or has no records, MISP's reader explains what it is.
+            match import_as_list(&text, options, true) {
+                Err(error) if error.cause == list::NO_RECORDS || !begins_with_json_document(&text) => {
+                    self.read_as_misp(text)
+                }
+                imported => imported,
+            }
         } else if is_blank_or_json_or_xml(&text) {
-            Ok(DetectedFile::Unwrapped(&MispFormat, self.validate_unrecognised_input_as_misp(text)?))
+            self.read_as_misp(text)
         } else {
             self.read_as_list_or_rules(text, options)
         }
-    }
-
-    /// Reads unrecognised JSON as records. If it is invalid or has none, MISP's reader explains what it is.
-    fn read_as_records_or_misp(
-        &self,
-        text: Vec<u8>,
-        options: list::ListReadOptions<'_>,
-    ) -> Result<DetectedFile<'_>, IntakeError> {
-        match import_as_list(&text, options, true) {
-            Err(error) if error.cause == list::NO_RECORDS || !begins_with_json_document(&text) => {
-                Ok(DetectedFile::Unwrapped(&MispFormat, self.validate_unrecognised_input_as_misp(text)?))
-            }
-            imported => imported.map(DetectedFile::Imported),
-        }
-    }
-
-    fn reject_non_list_feed_content(&self, text: &[u8]) -> Result<(), IntakeError> {
-        // A document of any format can carry the fields of a record too.
-        if self.recognise(text).is_some() || (is_blank_or_json_or_xml(text) && !list::is_n6_stix1_or_openioc(text)) {
-            let cause = "it is not a list of indicators, but blank, a web page or a document of another format";
-            return Err(IntakeError::new(cause, "check that the download is not an error page"));
-        }
-        Ok(())
     }
 
     /// Reads unrecognised text as a list. A damaged rule file goes to its format instead, which reports its error.
@@ -267,32 +255,20 @@ impl Formats {
         text: Vec<u8>,
         options: list::ListReadOptions<'_>,
     ) -> Result<DetectedFile<'_>, IntakeError> {
-        let rule_kind = match guess_rule_kind(&text, Some(options.file_name)) {
-            Some(kind) if options.feed.is_none() && !has_heading_and_code_block(&text) => Some(kind),
-            _ => None,
-        };
+        let rule_kind = guess_rule_kind(&text, Some(options.file_name))
+            .filter(|_| options.feed.is_none() && !has_heading_and_code_block(&text));
 
         // The hashes in a damaged rule file must not make it pass as a report.
-        let may_be_report = rule_kind.is_none();
-        match import_as_list(&text, options, may_be_report) {
-            Ok(imported) => Ok(DetectedFile::Imported(imported)),
-            Err(error) => {
-                let format = rule_kind.and_then(|kind| self.named(kind.name())).ok_or(error)?;
-                Ok(DetectedFile::Unwrapped(format, text))
-            }
-        }
-    }
-
-    fn importable_format_names(&self) -> Vec<&'static str> {
-        self.names().filter(|name| !["sightings", "attachment"].contains(name)).chain([LIST]).collect()
+        import_as_list(&text, options, rule_kind.is_none()).or_else(|error| {
+            let format = rule_kind.and_then(|kind| self.named(kind.name())).ok_or(error)?;
+            Ok(DetectedFile::Unwrapped(format, text))
+        })
     }
 
     fn unknown_format_error(&self, name: &str) -> IntakeError {
-        let cause = format!(
-            "unknown format `{}`: expected one of {}",
-            name.escape_debug(),
-            self.importable_format_names().join(", ")
-        );
+        let names =
+            Vec::from_iter(self.names().filter(|name| !["sightings", "attachment"].contains(name)).chain([LIST]));
+        let cause = format!("unknown format `{}`: expected one of {}", name.escape_debug(), names.join(", "));
         IntakeError::new(cause, "leave out `--format`, and the file is recognised by its content")
     }
 
@@ -319,7 +295,7 @@ impl Formats {
     }
 
     /// Tries unrecognised JSON or XML as MISP, and reports MISP's error unless the input is clearly another format.
-    fn validate_unrecognised_input_as_misp(&self, text: Vec<u8>) -> Result<Vec<u8>, IntakeError> {
+    fn read_as_misp(&self, text: Vec<u8>) -> Result<DetectedFile<'_>, IntakeError> {
         match misp::intake::check(&text) {
             Err(error) if error.cause.ends_with(misp::FOREIGN_JSON) => {
                 let names =
@@ -334,7 +310,7 @@ impl Formats {
                     "export it as JSON (MISP, STIX 2 or CSAF); `--format file` shares it unchanged as a signed file";
                 Err(IntakeError::new(error.cause, hint))
             }
-            checked => checked.map(|_| text),
+            checked => checked.map(|_| DetectedFile::Unwrapped(&MispFormat, text)),
         }
     }
 }
@@ -399,22 +375,16 @@ fn import_as_list(
     text: &[u8],
     options: list::ListReadOptions<'_>,
     may_be_report: bool,
-) -> Result<DocumentWithLayout<'static>, IntakeError> {
+) -> Result<DetectedFile<'static>, IntakeError> {
     refuse_unsupported_file_types(text)?;
     if text.contains(&0) && !extract::is_archive_document_or_mail(text) {
         return Err(IntakeError::new("it is binary data", AS_FILE));
     }
 
     let list = list::import_list_file(text, options)?;
-    refuse_prose(&list, options.feed, may_be_report)?;
-    list_to_document(list)
-}
-
-/// Refuses a text or PDF in which too few lines are indicators.
-fn refuse_prose(list: &ImportedList, feed: Option<&FeedOptions>, may_be_report: bool) -> Result<(), IntakeError> {
     let may_be_prose = matches!(list.kind, ListFileKind::Text | ListFileKind::Pdf | ListFileKind::Json);
     let found = list.understood;
-    let is_prose = match feed {
+    let is_prose = match options.feed {
         // Nobody reads each edition, and an error message often quotes the client's address.
         Some(_) => (1..=list.other_lines).contains(&found),
         None => (1..list.other_lines).contains(&found) && !(may_be_report && list.has_evident_value),
@@ -425,11 +395,10 @@ fn refuse_prose(list: &ImportedList, feed: Option<&FeedOptions>, may_be_report: 
         let hint = "`--format list` publishes those indicators; `--format file` shares it unchanged as a signed file";
         return Err(IntakeError::new(format!("it is text, and only {found} of its {all} lines are indicators"), hint));
     }
-
-    Ok(())
+    list_to_document(list)
 }
 
-fn list_to_document(list: ImportedList) -> Result<DocumentWithLayout<'static>, IntakeError> {
+fn list_to_document(list: ImportedList) -> Result<DetectedFile<'static>, IntakeError> {
     if list.understood == 0 && !list.is_empty_edition {
         let hint =
             "a list has one indicator a line, or a CSV column `value`; `--format file` shares any file unchanged";
@@ -445,7 +414,7 @@ fn list_to_document(list: ImportedList) -> Result<DocumentWithLayout<'static>, I
 
     let ImportedList { event, notes, layout, text, .. } = list;
     let imported = ImportedDocument { format: &MispFormat, name: LIST, document: event, notes, list_text: Some(text) };
-    Ok((imported, Some(layout)))
+    Ok(DetectedFile::Imported((imported, Some(layout))))
 }
 
 /// Whether a text begins with a heading of Markdown or AsciiDoc and has a block of code.
