@@ -3,11 +3,11 @@
 use std::fmt::{self, Display, Formatter};
 use std::net::{IpAddr, Ipv4Addr};
 
-use ipnet::{IpNet, IpSubnets, Ipv4Subnets, Ipv6Subnets, ipv4_mask_to_prefix};
+use ipnet::{IpNet, ipv4_mask_to_prefix};
 
+use crate::file_intake::list::cell::{DASHES, replace_last_octet, split_range_into_networks};
 use crate::values::observable::Observable;
 
-const DASHES: [char; 3] = ['-', '–', '—'];
 /// The widest networks of one organisation, as bits of their host part: a /8, and a /16 in IPv6.
 const IPV4_HOST_BITS_MAX: u32 = 24;
 const IPV6_HOST_BITS_MAX: u32 = 112;
@@ -40,12 +40,7 @@ impl From<IpNet> for AddressRange {
 impl AddressRange {
     /// The fewest networks that cover it exactly.
     pub fn networks(self) -> Vec<IpNet> {
-        let networks: IpSubnets = match (self.first, self.last) {
-            (IpAddr::V4(first), IpAddr::V4(last)) => Ipv4Subnets::new(first, last, 0).into(),
-            (IpAddr::V6(first), IpAddr::V6(last)) => Ipv6Subnets::new(first, last, 0).into(),
-            _ => return Vec::new(),
-        };
-        networks.collect()
+        split_range_into_networks(self.first, self.last).unwrap_or_default()
     }
 
     /// Its first and last address as numbers, with IPv4 mapped into IPv6.
@@ -104,13 +99,7 @@ impl AddressRange {
     }
 
     fn from_bounds(first: IpAddr, end: &str) -> Result<Self, String> {
-        let last = match (first, end.trim().parse::<u8>()) {
-            (IpAddr::V4(v4), Ok(octet)) => {
-                let [a, b, c, _] = v4.octets();
-                IpAddr::from([a, b, c, octet])
-            }
-            _ => parse_address(end)?,
-        };
+        let last = replace_last_octet(first, end.trim()).map_or_else(|| parse_address(end), Ok)?;
         if first.is_ipv4() != last.is_ipv4() || first > last {
             return Err("is not a range: give the lower address first, and both in one family".to_owned());
         }

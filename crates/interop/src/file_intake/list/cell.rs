@@ -283,13 +283,15 @@ fn ends_like_path(text: &str) -> bool {
 
 /// Longest address, defanged.
 const ADDRESS_BYTES_MAX: usize = 64;
-const DASHES: [char; 3] = ['-', '–', '—'];
+pub(crate) const DASHES: [char; 3] = ['-', '–', '—'];
 
 /// Parses a range at the start of `words`, and returns it with the number of words consumed.
 pub(super) fn parse_leading_range(words: &[&str], hint: TypeHint) -> Option<(Vec<ListValue>, usize)> {
     let first = words.first().filter(|word| word.len() <= 2 * ADDRESS_BYTES_MAX && word.contains(['.', ':']))?;
     if let Some((from, to)) = first.split_once(DASHES) {
-        return Some((to_list_values(parse_range_bounds(from, to)?, hint), 1));
+        let from = parse_non_sink_address(from)?;
+        let to = parse_non_sink_address(to).or_else(|| replace_last_octet(from, to))?;
+        return Some((to_list_values(split_range_into_networks(from, to)?, hint), 1));
     }
     if let Some((network, mask)) = first.split_once('/') {
         let address = parse_non_sink_address(network)?;
@@ -303,30 +305,19 @@ pub(super) fn parse_leading_range(words: &[&str], hint: TypeHint) -> Option<(Vec
     }
 
     let from = parse_non_sink_address(first)?;
-    if let Some((networks, taken)) = parse_spaced_range(from, words) {
-        return Some((to_list_values(networks, hint), taken));
-    }
+    let spaced = match words {
+        [_, "-" | "–" | "—" | "to", to, ..] => {
+            parse_non_sink_address(to).and_then(|to| split_range_if_plausible(from, to)).zip(Some(3))
+        }
+        [_, second, ..] => {
+            parse_non_sink_address(second).and_then(|to| network_from_mask_or_bounds(from, to)).zip(Some(2))
+        }
+        _ => None,
+    };
 
     // An address with leading zeros is recognised nowhere else.
-    has_zero_padded_octet(first).then(|| (to_list_values(vec![from.into()], hint), 1))
-}
-
-/// Parses the two sides of `192.0.2.1-192.0.2.9` or `192.0.2.1-9`.
-fn parse_range_bounds(from: &str, to: &str) -> Option<Vec<IpNet>> {
-    let from = parse_non_sink_address(from)?;
-    let to = parse_non_sink_address(to).or_else(|| replace_last_octet(from, to))?;
-    split_range_into_networks(from, to)
-}
-
-/// Parses a range of several words, of which the first is `from`. Returns it with the number of words consumed.
-fn parse_spaced_range(from: IpAddr, words: &[&str]) -> Option<(Vec<IpNet>, usize)> {
-    match words {
-        [_, "-" | "–" | "—" | "to", to, ..] => {
-            Some((split_range_if_plausible(from, parse_non_sink_address(to)?)?, 3))
-        }
-        [_, second, ..] => Some((network_from_mask_or_bounds(from, parse_non_sink_address(second)?)?, 2)),
-        _ => None,
-    }
+    let (networks, taken) = spaced.or_else(|| has_zero_padded_octet(first).then(|| (vec![from.into()], 1)))?;
+    Some((to_list_values(networks, hint), taken))
 }
 
 fn has_zero_padded_octet(word: &str) -> bool {
@@ -370,13 +361,14 @@ fn parse_zero_padded_ipv4(word: &str) -> Option<Ipv4Addr> {
     <[u8; 4]>::try_from(octets).ok().map(Ipv4Addr::from)
 }
 
-fn replace_last_octet(from: IpAddr, last: &str) -> Option<IpAddr> {
+pub(crate) fn replace_last_octet(from: IpAddr, last: &str) -> Option<IpAddr> {
     let IpAddr::V4(from) = from else { return None };
     let [a, b, c, _] = from.octets();
     Some(IpAddr::from([a, b, c, last.parse().ok()?]))
 }
 
-fn split_range_into_networks(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
+/// The fewest networks that cover a range exactly.
+pub(crate) fn split_range_into_networks(from: IpAddr, to: IpAddr) -> Option<Vec<IpNet>> {
     let networks: IpSubnets = match (from, to) {
         _ if from > to => return None,
         (IpAddr::V4(from), IpAddr::V4(to)) => Ipv4Subnets::new(from, to, 0).into(),
@@ -508,20 +500,14 @@ fn parse_date(cell: &str) -> Option<Date> {
         (_, Some(month)) => (month, first.parse().ok()?),
         // With dots the day comes first.
         _ if cell.contains('.') => (second.parse().ok()?, first.parse().ok()?),
-        _ => infer_month_and_day(first.parse().ok()?, second.parse().ok()?)?,
+        // If two numbers differ, only one above 12 shows which is the day.
+        _ => match (first.parse().ok()?, second.parse().ok()?) {
+            (day, month) if day > 12 || day == month => (month, day),
+            (month, day) if day > 12 => (month, day),
+            _ => return None,
+        },
     };
     build_date(third, month, day)
-}
-
-/// Orders two numbers as month and day. If they differ, only a number above 12 shows which is the day.
-fn infer_month_and_day(first: i8, second: i8) -> Option<(i8, i8)> {
-    if first > 12 || first == second {
-        Some((second, first))
-    } else if second > 12 {
-        Some((first, second))
-    } else {
-        None
-    }
 }
 
 /// Builds a date, if the year is written in full.

@@ -3,7 +3,7 @@
 //! Only values, their comments and their dates enter the event. The rest is scanned for restriction hints, and not shared.
 
 mod attribute;
-mod cell;
+pub(super) mod cell;
 mod column;
 mod decode;
 mod entry;
