@@ -87,7 +87,10 @@ impl VictimUnits {
             let identifiers = collect_public_identifiers(schema, &visible, scope.is_batch);
             let mut elements = Vec::new();
             if !identifiers.is_empty() {
-                elements = assign_element_numbers(std::mem::take(&mut enclosing), &mut element_numbers);
+                for element in enclosing.drain(..) {
+                    let next_number = element_numbers.len();
+                    elements.push(*element_numbers.entry(element).or_insert(next_number));
+                }
             }
 
             // One element may list victims of several organisations. Record how much of this unit is shown then.
@@ -95,19 +98,10 @@ impl VictimUnits {
             candidates.push((VictimUnit { number, identifiers, elements, if_mixed }, enclosing));
         }
 
-        // Only now is it known which elements have identifiers.
-        Self::from_candidates(candidates, &element_numbers)
-    }
-
-    /// Lets each unit inherit from the innermost of its enclosing elements that has a number.
-    fn from_candidates(
-        candidates: Vec<(VictimUnit, Vec<ElementUuid>)>,
-        element_numbers: &HashMap<ElementUuid, usize>,
-    ) -> Self {
+        // Only now is it known which elements have identifiers. A unit inherits from the innermost of those around it.
         let mut entries = Vec::with_capacity(candidates.len());
         for (mut entry, enclosing) in candidates {
-            let innermost = enclosing.iter().rev().find_map(|element| element_numbers.get(element).copied());
-            entry.elements.extend(innermost);
+            entry.elements.extend(enclosing.iter().rev().find_map(|element| element_numbers.get(element)));
             entries.push(entry);
         }
         Self { entries, elements: element_numbers.len() }
@@ -130,19 +124,17 @@ impl VictimUnits {
         let own_units: Vec<bool> = self.entries.iter().map(is_covered).collect();
         let element_victims = self.classify_victim_ownership_by_element(&own_units);
 
-        let mut visibilities = Vec::with_capacity(self.entries.len());
-        for (entry, is_own) in self.entries.iter().zip(own_units) {
-            let visibility = if is_own {
-                UnitVisibility::Whole
-            } else if entry.identifiers.is_empty() {
-                // A unit without identifiers, such as a victim's name, follows its element.
-                entry.inherit_visibility(&element_victims)
-            } else {
-                UnitVisibility::Hidden
-            };
-            visibilities.push(visibility);
-        }
-        visibilities
+        let decide = |(entry, is_own): (&VictimUnit, bool)| {
+            // A unit without identifiers, such as a victim's name, follows its element.
+            let element = entry.elements.first().filter(|_| entry.identifiers.is_empty());
+            match element.and_then(|element| element_victims.get(*element)) {
+                _ if is_own => UnitVisibility::Whole,
+                Some(ElementVictims { has_own: true, has_foreign: false }) => UnitVisibility::Whole,
+                Some(ElementVictims { has_own: true, has_foreign: true }) => entry.if_mixed,
+                _ => UnitVisibility::Hidden,
+            }
+        };
+        self.entries.iter().zip(own_units).map(decide).collect()
     }
 
     /// Finds out whose victims each element lists. Only units with identifiers can tell.
@@ -165,7 +157,11 @@ impl VictimUnits {
         schema: &'a dyn Schema,
         exposures: &'a [UnitVisibility],
     ) -> impl Fn(usize, &Unit, &Attribute) -> bool {
-        let hidden_hosts = self.collect_hidden_hosts(exposures);
+        let hidden = self.entries.iter().zip(exposures).filter(|(_, exposure)| **exposure == UnitVisibility::Hidden);
+        let hidden_hosts: HashSet<&Observable> = hidden
+            .flat_map(|(entry, _)| &entry.identifiers)
+            .filter(|value| matches!(value, Observable::Address(_) | Observable::Domain(_)))
+            .collect();
 
         move |number: usize, unit: &Unit, field: &Attribute| {
             // A unit that is not about a victim is kept whole.
@@ -182,17 +178,6 @@ impl VictimUnits {
             }
         }
     }
-
-    /// Collects the addresses and domains of the hidden units.
-    fn collect_hidden_hosts(&self, visibilities: &[UnitVisibility]) -> HashSet<&Observable> {
-        self.entries
-            .iter()
-            .zip(visibilities)
-            .filter(|(_, visibility)| **visibility == UnitVisibility::Hidden)
-            .flat_map(|(entry, _)| &entry.identifiers)
-            .filter(|value| matches!(value, Observable::Address(_) | Observable::Domain(_)))
-            .collect()
-    }
 }
 
 impl VictimUnit {
@@ -200,15 +185,6 @@ impl VictimUnit {
     fn mentions_other_victim(&self, field: &Attribute, hidden_hosts: &HashSet<&Observable>) -> bool {
         let Some(text) = text(field) else { return false };
         in_text(&text).any(|value| hidden_hosts.contains(&value) && !self.identifiers.contains(&value))
-    }
-
-    /// The visibility of a unit without identifiers, which depends on the victims of its element.
-    fn inherit_visibility(&self, element_victims: &[ElementVictims]) -> UnitVisibility {
-        match self.elements.first().and_then(|element| element_victims.get(*element)) {
-            Some(ElementVictims { has_own: true, has_foreign: false }) => UnitVisibility::Whole,
-            Some(ElementVictims { has_own: true, has_foreign: true }) => self.if_mixed,
-            _ => UnitVisibility::Hidden,
-        }
     }
 }
 
@@ -270,16 +246,6 @@ fn retain_fields(unit: &Unit, is_shown: impl Fn(&Attribute) -> bool) -> Cow<'_, 
         visible.to_mut().attributes.retain(is_shown);
     }
     visible
-}
-
-/// Returns the number of each element. A new element gets the next free one.
-fn assign_element_numbers(elements: Vec<ElementUuid>, numbers: &mut HashMap<ElementUuid, usize>) -> Vec<usize> {
-    let mut assigned = Vec::new();
-    for element in elements {
-        let next_number = numbers.len();
-        assigned.push(*numbers.entry(element).or_insert(next_number));
-    }
-    assigned
 }
 
 fn uuids_in_path(field: &Attribute) -> impl Iterator<Item = [u8; 16]> {
