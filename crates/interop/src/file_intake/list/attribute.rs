@@ -26,10 +26,7 @@ impl ValueDates {
     fn merge(&mut self, other: Self) {
         self.first_seen = self.first_seen.into_iter().chain(other.first_seen).min();
         self.last_seen = self.last_seen.max(other.last_seen);
-        self.valid_until = match (self.valid_until, other.valid_until) {
-            (Some(own), Some(other)) => Some(own.max(other)),
-            _ => None,
-        };
+        self.valid_until = self.valid_until.zip(other.valid_until).map(|(own, other)| own.max(other));
     }
 }
 

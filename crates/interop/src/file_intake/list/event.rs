@@ -266,7 +266,9 @@ impl ListEventBuilder {
 
         for entry in row.entries {
             // This is the index of the value's attribute or, for a new value, the next free index.
-            let position = self.assign_attribute_index_in_paragraph(&entry);
+            let position =
+                *self.positions.entry((entry.type_name, entry.value.clone())).or_insert(self.attributes.len());
+            self.paragraph.positions.push(position);
 
             // A repeated value keeps the restrictions of all its occurrences.
             if let Some(earlier) = self.attributes.get_mut(position) {
@@ -284,27 +286,14 @@ impl ListEventBuilder {
             }
 
             // The value is new. Count it against the size limits before adding it.
-            self.count_attribute_against_limits(entry.value.len() + comment.len())?;
+            self.text_bytes += entry.value.len() + comment.len();
+            if self.attributes.len() == ENTRIES_MAX || self.text_bytes > TEXT_BYTES_MAX {
+                let unit = format!("indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
+                return Err(IntakeError::limit_error(ENTRIES_MAX, &unit));
+            }
             let comment = comment.to_owned();
             let details = row.details.clone();
             self.attributes.push(PendingAttribute { entry, to_ids, comment, labels, dates, details, report_index });
-        }
-        Ok(())
-    }
-
-    /// Returns the position of a value's attribute, or the next free one, and adds it to the current paragraph.
-    fn assign_attribute_index_in_paragraph(&mut self, entry: &ListValue) -> usize {
-        let position = *self.positions.entry((entry.type_name, entry.value.clone())).or_insert(self.attributes.len());
-        self.paragraph.positions.push(position);
-        position
-    }
-
-    /// Counts the text of a new attribute, and fails if the list has no room for it.
-    fn count_attribute_against_limits(&mut self, text_bytes: usize) -> Result<(), IntakeError> {
-        self.text_bytes += text_bytes;
-        if self.attributes.len() == ENTRIES_MAX || self.text_bytes > TEXT_BYTES_MAX {
-            let unit = format!("indicators or {} MiB of text", TEXT_BYTES_MAX >> 20);
-            return Err(IntakeError::limit_error(ENTRIES_MAX, &unit));
         }
         Ok(())
     }

@@ -1,8 +1,7 @@
 //! Infers the meaning of each column from its header, its cells, the other columns and the kind of feed.
 
 use super::{
-    BY_KNOWN_FEED, ChoiceOrigin, Column, ColumnChoice, ColumnMeaning, DESTINATIONS, SCAN_HEADERS, SOURCES,
-    most_cells_match, non_blank_cells,
+    BY_KNOWN_FEED, ChoiceOrigin, Column, ColumnChoice, ColumnMeaning, SCAN_HEADERS, most_cells_match, non_blank_cells,
 };
 use crate::file_intake::list::attribute::RowState;
 use crate::file_intake::list::entry::ListValue;
@@ -60,7 +59,10 @@ pub(in crate::file_intake::list) fn infer_columns(
     mark_removal_columns(&mut columns);
     mark_category_columns(&mut columns, sample);
     mark_date_columns(&mut columns, sample);
-    mark_range_and_contact_columns(&mut columns, sample);
+    if any_column_mostly_matches(&columns, sample, &cell::starts_with_address_or_network) {
+        mark_range_columns(&mut columns, sample);
+        ignore_prefix_and_contact_columns(&mut columns, sample);
+    }
     mark_type_and_valueless_columns(&mut columns, sample);
     mark_family_columns(&mut columns, sample);
     reclassify_non_indicator_host_columns(&mut columns, sample);
@@ -87,7 +89,7 @@ fn mark_type_and_valueless_columns(columns: &mut [Column], sample: &[Vec<String>
         let is_generic = column.meaning == ColumnMeaning::Values(TypeHint::Any);
         let is_undecided = is_generic || column.decided_by == "unknown";
         // A protocol such as `TLS` or `DNS` reads like the name of a type.
-        let lists_protocols = has_any_word(&split_words(&column.header), "proto protocol service transport");
+        let lists_protocols = has_any_word(&column.words, "proto protocol service transport");
         let lists_types = is_undecided && !lists_protocols && most_cells_match(sample, index, &is_type_name);
 
         if lists_types && non_blank_cells(sample, index).any(|cell| names_specific_type(cell)) {
@@ -159,17 +161,16 @@ fn keep_earlier_meaning(column: &mut Column, earlier: &ColumnChoice) {
 fn reclassify_non_indicator_host_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     let any = |is: &dyn Fn(&Column) -> bool| columns.iter().any(is);
     let has_generic = any(&|column| column.meaning == ColumnMeaning::Values(TypeHint::Any) && !column.is_hostile);
-    let has_header = |list: &str| any(&|column| has_any_word(&column.words, list));
+    let has_header = |list: &str| any_header_has_word(columns, list);
     let is_scan = has_header(SCAN_HEADERS)
         || has_header("cve") && has_header("port")
         || has_header("risk") && has_header("protocol");
-    let is_flow = any(&|column| {
-        column.holds_machines_or_mailboxes() && (column.is_hostile || has_any_word(&column.words, SOURCES))
-    }) || any(&|column| column.holds_machines_or_mailboxes() && !column.is_destination())
-        && is_abuse_report(columns, sample);
+    let is_flow = any(&|column| column.holds_machines_or_mailboxes() && (column.is_hostile || column.is_source()))
+        || any(&|column| column.holds_machines_or_mailboxes() && !column.is_destination())
+            && is_abuse_report(columns, sample);
 
     for column in columns.iter_mut().filter(|column| column.holds_machines_or_mailboxes() && !column.is_hostile) {
-        if is_scan && !has_generic || is_flow && has_any_word(&column.words, DESTINATIONS) {
+        if is_scan && !has_generic || is_flow && column.is_destination() {
             column.set_meaning(ColumnMeaning::Victim, "other columns");
         } else if has_generic {
             column.set_meaning(ColumnMeaning::Ignore, "unknown");
@@ -200,14 +201,12 @@ fn mark_value_columns_by_content(columns: &mut [Column], sample: &[Vec<String>])
 
 /// Lists the columns of unknown meaning in which most cells match, except those about third parties.
 fn find_unknown_columns(columns: &[Column], sample: &[Vec<String>], is_match: fn(&str) -> bool) -> Vec<usize> {
-    let mut found = Vec::new();
-    for (index, column) in columns.iter().enumerate() {
-        let is_candidate = column.decided_by == "unknown" && !hint::has_third_party_word(&column.words);
-        if is_candidate && most_cells_match(sample, index, &is_match) {
-            found.push(index);
-        }
-    }
-    found
+    let is_candidate = |column: &Column| column.decided_by == "unknown" && !hint::has_third_party_word(&column.words);
+    let found = columns
+        .iter()
+        .enumerate()
+        .filter(|(at, column)| is_candidate(column) && most_cells_match(sample, *at, &is_match));
+    found.map(|(at, _)| at).collect()
 }
 
 fn is_unambiguous_value_cell(text: &str) -> bool {
@@ -354,7 +353,7 @@ fn is_url_tracker(columns: &[Column]) -> bool {
 fn mark_hosting_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     ignore_links_to_source(columns, sample);
 
-    let has_provider = columns.iter().any(|column| has_any_word(&column.words, "isp"));
+    let has_provider = any_header_has_word(columns, "isp");
     let rank = |column: &Column| match column.meaning {
         ColumnMeaning::Values(TypeHint::Url) => Some(0),
         ColumnMeaning::Values(TypeHint::Host)
@@ -506,14 +505,7 @@ fn mark_date_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     }
 }
 
-/// Finds ranges under `Start` and `End`, and the columns that only describe a network: its prefix length and its provider's mailbox.
-fn mark_range_and_contact_columns(columns: &mut [Column], sample: &[Vec<String>]) {
-    if (0..columns.len()).any(|index| most_cells_match(sample, index, &cell::starts_with_address_or_network)) {
-        mark_range_columns(columns, sample);
-        ignore_prefix_and_contact_columns(columns, sample);
-    }
-}
-
+/// Finds ranges under `Start` and `End`.
 fn mark_range_columns(columns: &mut [Column], sample: &[Vec<String>]) {
     let has_addresses = |at: usize| most_cells_match(sample, at, &cell::starts_with_address_or_network);
     for at in 0..columns.len() {
@@ -546,7 +538,7 @@ fn ignore_prefix_and_contact_columns(columns: &mut [Column], sample: &[Vec<Strin
             }
             ColumnMeaning::Values(TypeHint::Mailbox) if lists_networks && column.words == ["email"] => true,
             ColumnMeaning::Values(TypeHint::Mailbox) | ColumnMeaning::Ignore => {
-                !has_any_word(&column.words, SOURCES) && most_cells_match(sample, at, &entry::is_abuse_contact)
+                !column.is_source() && most_cells_match(sample, at, &entry::is_abuse_contact)
             }
             _ => false,
         };
