@@ -55,42 +55,34 @@ impl WordBody {
             "noBreakHyphen" => self.grid.current_text_mut().push('-'),
 
             // Elements that contain others.
-            "p" => self.read_paragraph(element)?,
-            "tbl" => self.read_table(element)?,
-            "tr" => self.read_row(element)?,
-            "tc" => self.read_cell(element)?,
+            "p" => {
+                self.read_children(element)?;
+                self.grid.current_text_mut().push('\n');
+                self.hidden.push('\n');
+            }
+            "tbl" => {
+                self.grid.begin_table()?;
+                self.read_children(element)?;
+                self.grid.end_table()?;
+            }
+            "tr" => {
+                // A row can begin after some empty columns.
+                if let Some(columns @ 1..) = read_numeric_property(element, "trPr/gridBefore") {
+                    self.grid.begin_cell(CellSpan { columns, ..CellSpan::default() })?;
+                }
+                self.read_children(element)?;
+                self.grid.end_row()?;
+            }
+            "tc" => {
+                let continues =
+                    element.find_by_path("tcPr/vMerge").is_some_and(|merge| merge.attribute("val") != Some("restart"));
+                let columns = read_numeric_property(element, "tcPr/gridSpan").unwrap_or(1);
+                self.grid.begin_cell(CellSpan { columns, rows: 1, continues })?;
+                self.read_children(element)?;
+            }
             _ => self.read_children(element)?,
         }
         Ok(())
-    }
-
-    fn read_paragraph(&mut self, paragraph: &XmlElement) -> Result<(), ExtractionError> {
-        self.read_children(paragraph)?;
-        self.grid.current_text_mut().push('\n');
-        self.hidden.push('\n');
-        Ok(())
-    }
-
-    fn read_table(&mut self, table: &XmlElement) -> Result<(), ExtractionError> {
-        self.grid.begin_table()?;
-        self.read_children(table)?;
-        self.grid.end_table()
-    }
-
-    fn read_row(&mut self, row: &XmlElement) -> Result<(), ExtractionError> {
-        // A row can begin after some empty columns.
-        if let Some(columns @ 1..) = read_numeric_property(row, "trPr/gridBefore") {
-            self.grid.begin_cell(CellSpan { columns, ..CellSpan::default() })?;
-        }
-        self.read_children(row)?;
-        self.grid.end_row()
-    }
-
-    fn read_cell(&mut self, cell: &XmlElement) -> Result<(), ExtractionError> {
-        let continues = cell.find_by_path("tcPr/vMerge").is_some_and(|merge| merge.attribute("val") != Some("restart"));
-        let columns = read_numeric_property(cell, "tcPr/gridSpan").unwrap_or(1);
-        self.grid.begin_cell(CellSpan { columns, rows: 1, continues })?;
-        self.read_children(cell)
     }
 
     fn read_children(&mut self, element: &XmlElement) -> Result<(), ExtractionError> {
@@ -142,8 +134,26 @@ pub(super) fn join_wrapped_values_and_sentences(text: &str) -> String {
     let mut joined = String::with_capacity(text.len());
     let mut expects_sha256 = false;
 
-    while let Some(first_line) = lines.next() {
-        let line = append_line_with_continuations(first_line, &mut lines, &mut expects_sha256, &mut joined);
+    while let Some(mut line) = lines.next() {
+        loop {
+            expects_sha256 = is_sha256_context(line, expects_sha256);
+            joined.push_str(line);
+
+            let last_word = line.rsplit(char::is_whitespace).next().unwrap_or_default();
+            let following = lines.clone().take(WRAPPED_LINES_MAX);
+            let count = count_hash_continuations(last_word, following.clone(), expects_sha256)
+                .unwrap_or_else(|| count_url_continuation_lines(last_word, following));
+            let continuation = Vec::from_iter(lines.by_ref().take(count));
+            let Some((end, middle)) = continuation.split_last() else { break };
+
+            joined.extend(middle.iter().copied());
+            if !end.contains(char::is_whitespace) {
+                joined.push_str(end);
+                break;
+            }
+            // The next cell of the row may be wrapped too.
+            line = end;
+        }
 
         let is_wrapped = lines.clone().next().is_some_and(|next| continues_sentence(line, next));
         joined.push(if is_wrapped { ' ' } else { '\n' });
@@ -151,47 +161,10 @@ pub(super) fn join_wrapped_values_and_sentences(text: &str) -> String {
     joined
 }
 
-/// Appends `line` and the lines that continue its values to `joined`. Returns the line in which its last cell begins.
-fn append_line_with_continuations<'t>(
-    mut line: &'t str,
-    lines: &mut (impl Iterator<Item = &'t str> + Clone),
-    expects_sha256: &mut bool,
-    joined: &mut String,
-) -> &'t str {
-    loop {
-        *expects_sha256 = is_sha256_context(line, *expects_sha256);
-        joined.push_str(line);
-
-        let continuation = take_lines_continuing_last_word(line, lines, *expects_sha256);
-        let Some((end, middle)) = continuation.split_last() else { return line };
-
-        joined.extend(middle.iter().copied());
-        if !end.contains(char::is_whitespace) {
-            joined.push_str(end);
-            return line;
-        }
-        // The next cell of the row may be wrapped too.
-        line = end;
-    }
-}
-
 /// Strips white space and leading bullets. Symbol fonts put their bullets into the private use area.
 fn strip_whitespace_and_bullets(line: &str) -> &str {
     let is_padding = |c: char| c.is_whitespace() || matches!(c, '•' | '●' | '▪' | '\u{e000}'..='\u{f8ff}');
     line.trim_start_matches(is_padding).trim_end()
-}
-
-/// Takes the lines that continue the last word of `line`, if there are any.
-fn take_lines_continuing_last_word<'t>(
-    line: &'t str,
-    lines: &mut (impl Iterator<Item = &'t str> + Clone),
-    expects_sha256: bool,
-) -> Vec<&'t str> {
-    let last_word = line.rsplit(char::is_whitespace).next().unwrap_or_default();
-    let following = lines.clone().take(WRAPPED_LINES_MAX);
-    let count = count_hash_continuations(last_word, following.clone(), expects_sha256)
-        .unwrap_or_else(|| count_url_continuation_lines(last_word, following));
-    lines.take(count).collect()
 }
 
 /// Whether the last kind of hash that was named is SHA-256. Half of one looks like an MD5 hash.
@@ -228,7 +201,10 @@ fn count_hash_continuations<'t>(
     // Add up the hex digits at the start of each line. `complete` is the last line count that gave a whole hash.
     let mut length = start.len();
     let mut complete = None;
-    for (count, word) in (1..).zip(list_hash_fragments(start, following)) {
+    for (count, line) in (1..).zip(following) {
+        // A further piece is at most a little wider than the first.
+        let is_piece = |word: &&str| is_hex(word) && word.len() <= start.len() + 4;
+        let Some(word) = line.split_whitespace().next().filter(is_piece) else { break };
         length += word.len();
 
         // A word that is a whole hash is the next entry, unless it completes an expected SHA-256 hash.
@@ -244,28 +220,13 @@ fn count_hash_continuations<'t>(
                 break;
             }
         }
-    }
-    complete
-}
-
-/// Lists the first words of the `following` lines, for as long as they can continue the hash that begins with `start`.
-fn list_hash_fragments<'t>(start: &str, following: impl Iterator<Item = &'t str>) -> Vec<&'t str> {
-    let mut fragments = Vec::new();
-    for line in following {
-        let Some(word) = find_hash_fragment(line, start) else { break };
-        fragments.push(word);
 
         // Other text follows in this line, so the hash ends here.
         if word.len() < line.len() {
             break;
         }
     }
-    fragments
-}
-
-/// Returns the line's first word if it can continue a hash: hexadecimal, and at most a little wider than `start`.
-fn find_hash_fragment<'t>(line: &'t str, start: &str) -> Option<&'t str> {
-    line.split_whitespace().next().filter(|word| is_hex(word) && word.len() <= start.len() + 4)
+    complete
 }
 
 fn is_hex(word: &str) -> bool {
@@ -273,18 +234,10 @@ fn is_hex(word: &str) -> bool {
 }
 
 /// The number of following lines that continue a URL or a host name.
-fn count_url_continuation_lines<'t>(start: &'t str, following: impl Iterator<Item = &'t str>) -> usize {
+fn count_url_continuation_lines<'t>(start: &'t str, following: impl Iterator<Item = &'t str> + Clone) -> usize {
     let is_url = start.contains("//") || start.contains("[.]") && start.contains('/');
-    let mut previous = start;
-    let mut count = 0;
-    for line in following {
-        if !continues_url_or_hostname(previous, line, is_url) {
-            break;
-        }
-        previous = line;
-        count += 1;
-    }
-    count
+    let pairs = std::iter::once(start).chain(following.clone()).zip(following);
+    pairs.take_while(|(previous, line)| continues_url_or_hostname(previous, line, is_url)).count()
 }
 
 fn continues_url_or_hostname(previous: &str, line: &str, is_url: bool) -> bool {
