@@ -348,12 +348,7 @@ fn flatten(path: &str, value: &Value<'_>, fields: &mut Fields) -> Result<(), Int
         return Ok(());
     }
 
-    let text = match value.text() {
-        Some(text) => text.into_owned(),
-        None if value.raw == "null" => String::new(),
-        None => value.raw.to_owned(),
-    };
-    fields.push((path.to_owned(), text));
+    fields.push((path.to_owned(), value_to_text(value)));
     Ok(())
 }
 
@@ -534,43 +529,36 @@ fn is_event(value: &Value<'_>) -> bool {
 /// Converts n6 events to a table. Members without a column are kept only for the search for labels.
 pub(super) fn convert_events_to_table(text: &[u8]) -> Result<RecordTable<13>, IntakeError> {
     let json_error = |error| IntakeError::from_json_error(text, error);
-    let mut table = EventTable { records: RecordTable::new(HEADER), other_members: BTreeSet::new(), events: 0 };
-    for value in json::parse_sequence(text).map_err(json_error)? {
-        let value = value.map_err(json_error)?;
-        if value.is_array() {
-            value.members().try_for_each(|event| table.add_event(&event))?;
-        } else {
-            table.add_event(&value)?;
-        }
-    }
-
-    table.records.metadata.extend(table.other_members.iter().map(|(key, value)| TextFragment::property(key, value)));
-    Ok(table.records)
-}
-
-struct EventTable {
-    records: RecordTable<13>,
-    other_members: BTreeSet<(String, String)>,
-    events: usize,
-}
-
-impl EventTable {
-    fn add_event(&mut self, event: &Value<'_>) -> Result<(), IntakeError> {
-        self.events += 1;
+    let mut records = RecordTable::new(HEADER);
+    let mut other_members = BTreeSet::new();
+    let mut number = 0;
+    let mut add_event = |event: &Value<'_>| {
+        number += 1;
         if !is_event(event) {
-            let cause = format!("n6 event {number} lacks its `category` or `restriction`", number = self.events);
+            let cause = format!("n6 event {number} lacks its `category` or `restriction`");
             return Err(IntakeError::new(cause, "download the events again"));
         }
 
         for (key, value) in event.fields().filter(|(key, _)| !HEADER.contains(key) && !TECHNICAL.contains(key)) {
-            self.other_members.insert((key.to_owned(), value_to_text(value)));
+            other_members.insert((key.to_owned(), value_to_text(value)));
         }
-        if self.other_members.len() > OTHER_VALUES_MAX {
+        if other_members.len() > OTHER_VALUES_MAX {
             return Err(IntakeError::limit_error(OTHER_VALUES_MAX, "distinct values in other n6 fields"));
         }
+        records.add_row(HEADER.map(|column| format_cell(event, column)).each_ref().map(String::as_str))
+    };
 
-        self.records.add_row(HEADER.map(|column| format_cell(event, column)).each_ref().map(String::as_str))
+    for value in json::parse_sequence(text).map_err(json_error)? {
+        let value = value.map_err(json_error)?;
+        if value.is_array() {
+            value.members().try_for_each(|event| add_event(&event))?;
+        } else {
+            add_event(&value)?;
+        }
     }
+
+    records.metadata.extend(other_members.iter().map(|(key, value)| TextFragment::property(key, value)));
+    Ok(records)
 }
 
 fn format_cell(event: &Value<'_>, column: &str) -> String {

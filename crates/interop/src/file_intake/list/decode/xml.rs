@@ -6,11 +6,12 @@
 //! 1 restricts the whole package, unless it plainly covers only its own indicator.
 
 use std::collections::{HashMap, HashSet};
+use std::mem::replace;
 
 use cresset_protocol::object::marking::Tlp;
 use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
-use quick_xml::events::{BytesRef, BytesStart, Event};
+use quick_xml::events::Event;
 
 use super::document::RecordTable;
 use crate::file_intake::list::cell::sanitise_and_shorten_name;
@@ -96,78 +97,54 @@ pub(super) fn parse(xml: &str) -> Result<XmlElement, IntakeError> {
 
 /// Builds the tree of a document without recursion, within the limits on nodes and depth.
 fn build_tree(reader: &mut Reader<&[u8]>) -> Result<XmlElement, String> {
-    let mut tree = TreeBuilder::default();
+    let mut ancestors = Vec::new();
+    // The innermost open element. It starts as a placeholder, which receives the root as its child.
+    let mut current = XmlElement::default();
+    let mut comments = String::new();
+    let mut nodes = 0;
+
     loop {
         match reader.read_event().map_err(|error| error.to_string())? {
-            Event::Start(start) => tree.open_element(&start)?,
-            Event::End(_) => tree.close_element()?,
-            Event::Text(text) => tree.current.text.push_str(&text),
-            Event::CData(text) => tree.current.text.push_str(&text),
-            Event::GeneralRef(name) => tree.append_entity(&name)?,
-            Event::Comment(text) => tree.comments.extend([&*text, "\n"]),
-            Event::PI(text) => tree.comments.extend([&*text, "\n"]),
+            Event::Start(start) => {
+                let owned = unescaped_attributes(&start)
+                    .take(NODES_MAX)
+                    .map(|(key, value)| (key.to_owned(), value.into_owned()));
+                let name = start.local_name().into_inner().to_owned();
+                let element = XmlElement { name, attributes: owned.collect(), ..XmlElement::default() };
+                nodes += 1 + element.attributes.len();
+                if nodes > NODES_MAX || ancestors.len() == DEPTH_MAX {
+                    return Err(format!("it has more than {NODES_MAX} elements and attributes, or {DEPTH_MAX} levels"));
+                }
+
+                // A malformed or repeated attribute could hide a negation or a TLP level.
+                start.attributes().try_for_each(|attribute| attribute.map(drop)).map_err(|error| error.to_string())?;
+                ancestors.push(replace(&mut current, element));
+            }
+            Event::End(_) => {
+                let mut child = replace(&mut current, ancestors.pop().ok_or("unexpected end tag")?);
+                child.children.shrink_to_fit();
+                current.children.push(child);
+            }
+            Event::Text(text) => current.text.push_str(&text),
+            Event::CData(text) => current.text.push_str(&text),
+            Event::GeneralRef(name) => match name.resolve_char_ref() {
+                Ok(Some(character)) => current.text.push(character),
+                _ => current.text.push_str(resolve_predefined_entity(&name).ok_or("it uses an unknown entity")?),
+            },
+            Event::Comment(text) => comments.extend([&*text, "\n"]),
+            Event::PI(text) => comments.extend([&*text, "\n"]),
             Event::Empty(_) | Event::Decl(_) | Event::DocType(_) => {}
-            Event::Eof => return tree.into_root(),
+            Event::Eof if ancestors.is_empty() => break,
+            Event::Eof => return Err("it is cut off".to_owned()),
         }
     }
-}
 
-#[derive(Default)]
-struct TreeBuilder {
-    ancestors: Vec<XmlElement>,
-    /// The innermost open element. It starts as a placeholder, which receives the root as its child.
-    current: XmlElement,
-    comments: String,
-    nodes: usize,
-}
-
-impl TreeBuilder {
-    fn open_element(&mut self, start: &BytesStart<'_>) -> Result<(), String> {
-        let owned =
-            unescaped_attributes(start).take(NODES_MAX).map(|(key, value)| (key.to_owned(), value.into_owned()));
-        let name = start.local_name().into_inner().to_owned();
-        let element = XmlElement { name, attributes: owned.collect(), ..XmlElement::default() };
-
-        self.nodes += 1 + element.attributes.len();
-        if self.nodes > NODES_MAX || self.ancestors.len() == DEPTH_MAX {
-            return Err(format!("it has more than {NODES_MAX} elements and attributes, or {DEPTH_MAX} levels"));
-        }
-
-        // A malformed or repeated attribute could hide a negation or a TLP level.
-        start.attributes().try_for_each(|attribute| attribute.map(drop)).map_err(|error| error.to_string())?;
-        self.ancestors.push(std::mem::replace(&mut self.current, element));
-        Ok(())
-    }
-
-    fn close_element(&mut self) -> Result<(), String> {
-        let parent = self.ancestors.pop().ok_or("unexpected end tag")?;
-        let mut child = std::mem::replace(&mut self.current, parent);
-        child.children.shrink_to_fit();
-        self.current.children.push(child);
-        Ok(())
-    }
-
-    /// Appends the text of a character reference or a predefined entity.
-    fn append_entity(&mut self, name: &BytesRef<'_>) -> Result<(), String> {
-        match name.resolve_char_ref() {
-            Ok(Some(character)) => self.current.text.push(character),
-            _ => self.current.text.push_str(resolve_predefined_entity(name).ok_or("it uses an unknown entity")?),
-        }
-        Ok(())
-    }
-
-    fn into_root(self) -> Result<XmlElement, String> {
-        if !self.ancestors.is_empty() {
-            return Err("it is cut off".to_owned());
-        }
-        let [mut root] =
-            <[XmlElement; 1]>::try_from(self.current.children).map_err(|_| "it must have exactly one root element")?;
-
-        // Comments and text outside the root can hold a label, so they become the root's last child.
-        let text = self.comments + self.current.text.as_str();
-        root.children.push(XmlElement { name: COMMENT.to_owned(), text, ..XmlElement::default() });
-        Ok(root)
-    }
+    // Comments and text outside the root can hold a label, so they become the root's last child.
+    let [mut root] =
+        <[XmlElement; 1]>::try_from(current.children).map_err(|_| "it must have exactly one root element")?;
+    let text = comments + current.text.as_str();
+    root.children.push(XmlElement { name: COMMENT.to_owned(), text, ..XmlElement::default() });
+    Ok(root)
 }
 
 pub(super) const ROOTS: [&str; 2] = ["ioc", "OpenIOC"];
@@ -196,9 +173,18 @@ pub(super) fn convert_terms_to_table(root: &XmlElement) -> Result<RecordTable<5>
 
     let mut left_out = root.self_and_descendants().filter(|element| element.name == "IndicatorItem").count();
     let mut substrings = 0;
-    for term in list_standalone_match_terms(root) {
+    let mut terms = Vec::new();
+    for definition in root.children_named("definition").chain(root.children_named("criteria")) {
+        collect_standalone_match_terms(definition, &mut terms);
+    }
+
+    for term in terms {
         let Some(kind) = find_indicator_type(term) else { continue };
-        let Some(is_exact) = parse_exact_or_substring_condition(term, kind) else { continue };
+        let is_exact = match term.attribute("condition").unwrap_or_default().to_ascii_lowercase().as_str() {
+            "is" => true,
+            "contains" => kind == "hash",
+            _ => continue,
+        };
         left_out -= 1;
         substrings += usize::from(!is_exact);
 
@@ -210,24 +196,6 @@ pub(super) fn convert_terms_to_table(root: &XmlElement) -> Result<RecordTable<5>
     records.add_count_note("OpenIOC terms with `contains`, which are not for detection", substrings);
     collect_metadata(root, &mut records.metadata);
     Ok(records)
-}
-
-/// Lists the terms of a document that are enough for a match by themselves.
-fn list_standalone_match_terms(root: &XmlElement) -> Vec<&XmlElement> {
-    let mut terms = Vec::new();
-    for definition in root.children_named("definition").chain(root.children_named("criteria")) {
-        collect_standalone_match_terms(definition, &mut terms);
-    }
-    terms
-}
-
-/// Whether a term matches a whole value rather than a substring. `None` for any other condition.
-fn parse_exact_or_substring_condition(term: &XmlElement, kind: &str) -> Option<bool> {
-    match term.attribute("condition").unwrap_or_default().to_ascii_lowercase().as_str() {
-        "is" => Some(true),
-        "contains" => Some(kind == "hash"),
-        _ => None,
-    }
 }
 
 /// Returns a term's value. MISP's export may leave the content empty and write the value as the id.
@@ -255,6 +223,7 @@ fn collect_metadata(root: &XmlElement, metadata: &mut Vec<TextFragment>) {
     }
 }
 
+/// Collects the terms that are enough for a match by themselves.
 fn collect_standalone_match_terms<'e>(parent: &'e XmlElement, terms: &mut Vec<&'e XmlElement>) {
     for child in parent.children.iter().filter(|child| !child.is_attribute_true("negate")) {
         match child.name.as_str() {
@@ -357,20 +326,17 @@ impl<'e> Stix1PackageReader<'e> {
             self.add_indicator_rows(element, label)?;
         }
 
-        children.into_iter().try_for_each(|child| self.read_child(child, label))
-    }
-
-    /// Reads a child of an element whose markings have been applied.
-    fn read_child(&mut self, child: &'e XmlElement, label: Option<Tlp>) -> Result<(), IntakeError> {
-        match child.name.as_str() {
-            "Handling" if child.text.trim().is_empty() => {}
-            // Not scanned for labels: these are the attacker's own words, such as a lure's subject.
-            "Properties" => {}
-            "Marking_Structure" => {
-                let colour = self.read_tlp_or_hold_list(child);
-                self.add_package_tlp_metadata(colour);
+        for child in children {
+            match child.name.as_str() {
+                "Handling" if child.text.trim().is_empty() => {}
+                // Not scanned for labels: these are the attacker's own words, such as a lure's subject.
+                "Properties" => {}
+                "Marking_Structure" => {
+                    let colour = self.read_tlp_or_hold_list(child);
+                    self.add_package_tlp_metadata(colour);
+                }
+                _ => self.read_element(child, label)?,
             }
-            _ => self.read_element(child, label)?,
         }
         Ok(())
     }
