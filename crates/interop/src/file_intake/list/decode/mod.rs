@@ -156,7 +156,7 @@ impl Decoder {
         }
 
         // Invalid gzip may have expanded up to the limit before it failed.
-        let cost_of_failure = if file.starts_with(b"\x1f\x8b") { LIST_BYTES_MAX } else { 0 };
+        let cost_of_failure = if intake::is_gzip(&file) { LIST_BYTES_MAX } else { 0 };
         let unpacked = intake::decode(file, LIST_BYTES_MAX);
         self.inflated_left = self.inflated_left.saturating_sub(unpacked.as_ref().map_or(cost_of_failure, Vec::len));
         let file = unpacked?;
@@ -186,20 +186,7 @@ impl Decoder {
         if is_n6_stix1_or_openioc(text.as_bytes()) || mail::is_mail(text.as_bytes()) {
             return self.decode_container(text.as_bytes());
         }
-        self.decode_html_or_lines(text)
-    }
 
-    /// Decodes a STIX 1 package or an OpenIOC document.
-    fn decode_xml_records(&mut self, text: &str) -> Result<DecodedFile, IntakeError> {
-        let root = xml::parse(text)?;
-        if root.name == xml::ROOT {
-            return Ok(xml::convert_package_to_table(&root, &mut self.holds)?.finish(&mut self.notes));
-        }
-        Ok(xml::convert_terms_to_table(&root)?.finish(&mut self.notes))
-    }
-
-    /// Decodes HTML or plain lines. Refuses JSON and XML inside a mail or an archive.
-    fn decode_html_or_lines(&mut self, text: String) -> Result<DecodedFile, IntakeError> {
         let mut document = DecodedFile::default();
         if html::is_html(&text) {
             let visible = self.extract_visible_and_hidden_text("HTML", &text, &mut document)?;
@@ -212,6 +199,15 @@ impl Decoder {
             document.add_visible_sheet("", text);
         }
         Ok(document)
+    }
+
+    /// Decodes a STIX 1 package or an OpenIOC document.
+    fn decode_xml_records(&mut self, text: &str) -> Result<DecodedFile, IntakeError> {
+        let root = xml::parse(text)?;
+        if root.name == xml::ROOT {
+            return Ok(xml::convert_package_to_table(&root, &mut self.holds)?.finish(&mut self.notes));
+        }
+        Ok(xml::convert_terms_to_table(&root)?.finish(&mut self.notes))
     }
 
     fn hold_if_encoded_or_structured(&mut self, text: &str) {
@@ -255,7 +251,11 @@ impl Decoder {
         if !archive.is_office_document() {
             self.decode_archive(&mut archive)
         } else if let Some(body) = archive.find_word_body() {
-            self.decode_word_document(file, &mut archive, body)
+            let unreadable = |reason| IntakeError::unreadable_error("Word document", reason);
+            let metadata = self.extract_text("Word document", file)?.other;
+            let xml = archive.decompress_member_within_budget(body, &mut self.inflated_left).map_err(unreadable)?;
+            let root = xml::parse(&extract::decode_text(&xml).unwrap_or_default())?;
+            word::decode_document(&root, metadata).map_err(unreadable)
         } else if is_workbook {
             let workbook::Workbook { sheets, outside_cells } =
                 workbook::read_within_budget(file, &mut self.inflated_left)?;
@@ -264,21 +264,6 @@ impl Decoder {
             let hint = "save it as .docx, .xlsx, .ods or PDF; `--format file` shares it unchanged as a signed file";
             Err(IntakeError::new("it is an office document of a kind that is not read for indicators", hint))
         }
-    }
-
-    /// Decodes a Word document. `body` is the index of the archive member with its main text.
-    fn decode_word_document(
-        &mut self,
-        file: &[u8],
-        archive: &mut Archive<'_>,
-        body: usize,
-    ) -> Result<DecodedFile, IntakeError> {
-        let metadata = self.extract_text("Word document", file)?.other;
-        let xml = archive
-            .decompress_member_within_budget(body, &mut self.inflated_left)
-            .map_err(|reason| IntakeError::unreadable_error("Word document", reason))?;
-        let root = xml::parse(&extract::decode_text(&xml).unwrap_or_default())?;
-        word::decode_document(&root, metadata).map_err(|reason| IntakeError::unreadable_error("Word document", reason))
     }
 
     fn decode_archive(&mut self, archive: &mut Archive<'_>) -> Result<DecodedFile, IntakeError> {
