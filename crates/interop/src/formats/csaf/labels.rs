@@ -245,7 +245,7 @@ mod tests {
             assert_eq!(read(serde_json::json!({ "tlp": { "label": label } })), (expected, 0), "{label}");
         };
         for tlp in Tlp::ALL {
-            check(format_tlp_2_label(tlp), Marking::new(tlp));
+            check(tlp.label().trim_start_matches("TLP:"), Marking::new(tlp));
         }
         check("WHITE", Marking::new(Tlp::Clear));
         check(" Green", Marking::new(Tlp::Green));

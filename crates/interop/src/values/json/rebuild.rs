@@ -393,6 +393,11 @@ mod tests {
 
     const TOKENS: [&str; 7] = [r#""x""#, r#""\n""#, "1", " 1", "{}", r#""x","c":"y""#, "\""];
 
+    fn serialise_fields(fields: &[Attribute]) -> Option<String> {
+        let mut text = String::new();
+        write_value(fields, 0, &mut text).map(|()| text)
+    }
+
     fn field((steps, token): (Vec<u32>, usize)) -> Attribute {
         let step = |number| match number {
             0 => PathStep::Key("a".into()),
@@ -406,15 +411,15 @@ mod tests {
     #[test]
     fn nested_fields_are_written_and_a_token_with_further_members_is_not() {
         let fields = [(vec![0], 0), (vec![1, 3], 1), (vec![1, 4, 0], 2)].map(field);
-        assert_eq!(serialise_fields(&fields, 0).as_deref(), Some(r#"{"a":"x","b":["\n",{"a":1}]}"#));
-        assert_eq!(serialise_fields(&[field((vec![0], 5))], 0), None);
+        assert_eq!(serialise_fields(&fields).as_deref(), Some(r#"{"a":"x","b":["\n",{"a":1}]}"#));
+        assert_eq!(serialise_fields(&[field((vec![0], 5))]), None);
     }
 
     proptest::proptest! {
         #[test]
         fn any_text_is_that_of_the_builder(shapes in vec((vec(0..5u32, 0..3), 0..TOKENS.len()), 1..4)) {
             let fields = Vec::from_iter(shapes.into_iter().map(field));
-            if let Some(text) = serialise_fields(&fields, 0) {
+            if let Some(text) = serialise_fields(&fields) {
                 let mut builder = DocumentBuilder::default();
                 fields.iter().for_each(|field| builder.insert(&field.path, &field.value).unwrap());
                 assert_eq!(builder.finish(), Some(text.into_bytes()));
