@@ -46,6 +46,19 @@ fn a_known_restriction_in_a_sentence_and_an_unreadable_label_hold() {
 }
 
 #[test]
+fn an_annotated_windows_path_is_no_table_header() {
+    let rows = "a[.]example|Loader\nb[.]example|Wiper\n\n\
+                # Filenames\n\nC:\\Users\\Public\\b.mp4|Wiper propaganda video\n\n\
+                # URLs\n\nhxxps://a[.]example/a.rar|Attachment\n";
+    let list = import(rows.as_bytes(), &[]).unwrap();
+    assert!(list.layout.unread.is_empty() && list.tags.is_empty());
+    assert!(event(rows).contains("b.mp4"));
+
+    let misspelt = import(format!("TLP:AMBR\n{rows}").as_bytes(), &[]).unwrap();
+    assert_eq!(misspelt.tags, "tlp:unreadable");
+}
+
+#[test]
 fn other_prose_is_reported_legibly() {
     let lines = [
         "Merci de garder ces éléments pour vous.",
