@@ -261,7 +261,16 @@ fn cut_excerpt(written: &str, line: &str, position: usize) -> String {
     let start = position.saturating_sub(EXCERPT_BYTES / 2).min(line.len().saturating_sub(EXCERPT_BYTES));
     let [start, end] = [start, start + EXCERPT_BYTES].map(|at| line.floor_char_boundary(at));
 
-    let text = line.get(start..end).unwrap_or_default().replace(char::is_control, " ");
+    let text = replace_controls(line.get(start..end).unwrap_or_default());
     let [before, after] = [start > 0, end < line.len()].map(|is_cut| if is_cut { "…" } else { "" });
-    format!("{before}{}{after}", text.trim())
+    [before, text.trim(), after].concat()
+}
+
+/// Puts a space in place of each control character. Logs are mostly ASCII, which need not be decoded.
+fn replace_controls(text: &str) -> String {
+    if !text.is_ascii() {
+        return text.replace(char::is_control, " ");
+    }
+    let bytes = text.bytes().map(|byte| if byte.is_ascii_control() { b' ' } else { byte });
+    String::from_utf8(bytes.collect()).unwrap_or_default()
 }

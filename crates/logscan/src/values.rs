@@ -213,13 +213,14 @@ impl<'a> LineSearch<'a> {
             return;
         }
 
+        let path_starts = std::mem::take(&mut self.path_starts);
         for host in std::mem::take(&mut self.hosts) {
             // No URL at a private address is an indicator, and each client would multiply the values to look up.
             if self.url_bytes_left == 0 || host.parse().is_ok_and(|address: Ipv4Addr| address.is_private()) {
                 continue;
             }
 
-            for start in self.path_starts.clone() {
+            for &start in &path_starts {
                 self.position = start;
                 let path = self.url_at(start);
                 // W3C logs have the query in the next field.
