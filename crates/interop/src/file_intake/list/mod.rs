@@ -94,7 +94,12 @@ pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Res
     }
 
     let choices = known::merge_choices(options.feed, options.columns);
-    let mut reader = create_reader(file, ListReadOptions { columns: &choices, ..options });
+    let mut reader = ListReader::new(&choices);
+    if let Some(feed) = options.feed {
+        let ends_mid_line = !matches!(file.last(), Some(b'\n' | b'\r')) && !is_archive_document_or_mail(file);
+        reader.event.feed = Some(FeedHeader { ends_mid_line, ..known::begin_header(feed, file) });
+        reader.event.default_pap = feed.pap;
+    }
     let mut decoder = Decoder::new(options.encoding);
     let document = decoder.decode_file(file, None)?;
     if document.kind == ListFileKind::Json
@@ -103,7 +108,9 @@ pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Res
         // JSON that is cut off within a record is invalid.
         feed.ends_mid_line = false;
     }
-    let text = read_document_tree(&document, options.file_name, &mut reader)?;
+    let mut walker = DecodedFileWalker { reader: &mut reader, text: String::new(), has_named_restriction: false };
+    walker.read_document(&document, options.file_name, false)?;
+    let text = walker.text;
     hold_or_reject_undecodable(&mut decoder, document.kind, &mut reader)?;
 
     let may_be_empty = options.feed.is_some_and(|feed| feed.may_be_empty);
@@ -123,7 +130,13 @@ pub(crate) fn import_list_file(file: &[u8], options: ListReadOptions<'_>) -> Res
     }
 
     complete_feed_header(&mut reader, &choices);
-    Ok(ImportedList { is_empty_edition, ..build_imported_list(reader, document.kind, options.title, text) })
+    let ListReader { event, other_lines, .. } = reader;
+    let has_evident_value = event.has_unambiguous_indicator();
+    let (event, report) = event.finish_and_serialise(options.title);
+    let understood = report.count_lines(|outcome| outcome <= LineOutcome::Victim);
+    let (layout, notes) = report.finish();
+    let kind = document.kind;
+    Ok(ImportedList { kind, event, understood, other_lines, has_evident_value, notes, layout, text, is_empty_edition })
 }
 
 /// Adds what is known only once the whole file is read.
@@ -138,17 +151,6 @@ fn complete_feed_header(reader: &mut ListReader<'_>, choices: &[ColumnChoice]) {
     }
 }
 
-/// Creates a reader with the user's choices of columns and feed.
-fn create_reader<'a>(file: &[u8], options: ListReadOptions<'a>) -> ListReader<'a> {
-    let mut reader = ListReader::new(options.columns);
-    if let Some(feed) = options.feed {
-        let ends_mid_line = !matches!(file.last(), Some(b'\n' | b'\r')) && !is_archive_document_or_mail(file);
-        reader.event.feed = Some(FeedHeader { ends_mid_line, ..known::begin_header(feed, file) });
-        reader.event.default_pap = feed.pap;
-    }
-    reader
-}
-
 /// Refuses a table that yielded no values, and names the columns that may hold some.
 fn refuse_unknown_columns(reader: &ListReader<'_>) -> Result<(), IntakeError> {
     let ListReader { event, candidates, .. } = reader;
@@ -158,27 +160,6 @@ fn refuse_unknown_columns(reader: &ListReader<'_>) -> Result<(), IntakeError> {
         return Err(IntakeError::new(cause, "name the column, as in `--column NAME=indicator`"));
     }
     Ok(())
-}
-
-/// Writes the event and the report.
-fn build_imported_list(reader: ListReader<'_>, kind: ListFileKind, title: &str, text: String) -> ImportedList {
-    let ListReader { event, other_lines, .. } = reader;
-    let has_evident_value = event.has_unambiguous_indicator();
-    let (event, report) = event.finish_and_serialise(title);
-
-    let understood = report.count_lines(|outcome| outcome <= LineOutcome::Victim);
-    let (layout, notes) = report.finish();
-    ImportedList {
-        kind,
-        event,
-        understood,
-        other_lines,
-        has_evident_value,
-        notes,
-        layout,
-        text,
-        is_empty_edition: false,
-    }
 }
 
 /// Decides what becomes of an imported list if some of its file, such as an encrypted attachment, could not be
@@ -233,17 +214,6 @@ fn add_decoding_notes(decoder: &mut Decoder, report: &mut report::ListReport) {
 /// A sheet name that makes the line reader treat all values as victims.
 const VICTIMS: &str = "victims";
 
-/// Reads a document and its nested files, and returns all their text.
-fn read_document_tree(
-    document: &DecodedFile,
-    file_name: &str,
-    reader: &mut ListReader<'_>,
-) -> Result<String, IntakeError> {
-    let mut walk = DecodedFileWalker { reader, text: String::new(), has_named_restriction: false };
-    walk.read_document(document, file_name, false)?;
-    Ok(walk.text)
-}
-
 fn is_victim_title(title: &str) -> bool {
     title.split([':', ']']).any(|part| signs::names_victim(part) || mentions_victim_machines(&split_words(part)))
 }
@@ -293,7 +263,9 @@ impl DecodedFileWalker<'_, '_> {
 
         // A folder or file name such as `TLP_RED` restricts the whole list.
         if !is_plain_file {
-            self.apply_path_labels(path);
+            for component in path.replace('_', " ").split('/') {
+                self.restrict_list(signs::in_cell(component));
+            }
         }
         self.read_metadata_and_apply_labels(document);
         for sheet in &document.sheets {
@@ -303,11 +275,8 @@ impl DecodedFileWalker<'_, '_> {
         self.read_nested_files(document, is_of_victims || introduces_victims(document))
     }
 
-    /// Restricts the whole list by the labels in the components of a path.
-    fn apply_path_labels(&mut self, path: &str) {
-        for component in path.replace('_', " ").split('/') {
-            self.reader.event.apply_list_wide_labels(ListLabels::from(signs::in_cell(component)).keep_restrictions());
-        }
+    fn restrict_list(&mut self, signs: RestrictionSigns) {
+        self.reader.event.apply_list_wide_labels(ListLabels::from(signs).keep_restrictions());
     }
 
     /// Reads the files in a mail or an archive. An error names the file that caused it.
@@ -344,13 +313,19 @@ impl DecodedFileWalker<'_, '_> {
         // A list of victims is read under a heading that says so. The restrictions in its real title still apply.
         let mut title = if document.kind == ListFileKind::Workbook { sheet.name.as_str() } else { file_name };
         if is_of_victims {
-            event
-                .apply_list_wide_labels(ListLabels::from(signs::in_cell(&title.replace('_', " "))).keep_restrictions());
+            self.restrict_list(signs::in_cell(&title.replace('_', " ")));
             title = VICTIMS;
         }
 
         // In a PDF or a mail, a label such as TLP:RED may cover more than the lines below it.
-        self.prepare_for_pdf_or_mail(document, sheet);
+        let is_mail = document.kind == ListFileKind::Mail;
+        let is_alone = document.children.is_empty() && document.name.is_empty();
+        if document.kind == ListFileKind::Pdf || (is_mail && !is_alone) {
+            self.restrict_list(signs::in_text(&sheet.text));
+        }
+        if is_mail {
+            self.reader.event.kind = TextKind::Mail;
+        }
 
         if document.kind == ListFileKind::Json {
             self.reader.read_records(title, &sheet.name, &sheet.text, document.sheets.len() == 1)?;
@@ -365,21 +340,6 @@ impl DecodedFileWalker<'_, '_> {
         }
         self.text.extend([&sheet.text, "\n"]);
         Ok(())
-    }
-
-    /// Prepares the reader for the text of a PDF or a mail, whose labels may cover more than the lines below them.
-    fn prepare_for_pdf_or_mail(&mut self, document: &DecodedFile, sheet: &Sheet) {
-        let is_mail = document.kind == ListFileKind::Mail;
-        let is_alone = document.children.is_empty() && document.name.is_empty();
-
-        // A PDF draws its page headers and footers anywhere among the lines, and a mail may speak of its attachments
-        // anywhere.
-        if document.kind == ListFileKind::Pdf || (is_mail && !is_alone) {
-            self.reader.event.apply_list_wide_labels(ListLabels::from(signs::in_text(&sheet.text)).keep_restrictions());
-        }
-        if is_mail {
-            self.reader.event.kind = TextKind::Mail;
-        }
     }
 
     /// Applies the labels in a file's margins, properties and comments to the whole list.
