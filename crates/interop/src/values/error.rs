@@ -65,7 +65,7 @@ pub enum RebuildError {
     MediaType(String),
     /// A value is neither a JSON scalar nor an empty array or object.
     #[error("value of an attribute is not a JSON scalar")]
-    Value(#[source] JsonError),
+    Value(#[from] JsonError),
     #[error("value of an attribute is a non-empty array or object")]
     Container,
     #[error("paths of two attributes contradict each other")]

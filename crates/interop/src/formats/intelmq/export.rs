@@ -88,7 +88,7 @@ pub fn export_identified(
 }
 
 fn convert_stored_event(member: &RebuiltMember, is_notification: bool) -> Result<EventLineWriter, RebuildError> {
-    let stored = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
+    let stored = json::parse(member.json.as_bytes())?;
     let mut event = EventLineWriter::default();
     for (key, value) in stored.fields() {
         // The hub sets these fields itself.

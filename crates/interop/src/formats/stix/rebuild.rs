@@ -46,19 +46,19 @@ pub(crate) fn rebuild_and_visit_valid_objects(
 
     let mut invalid_counts = BTreeMap::<String, usize>::new();
     json::each_member(view.units(), &[OBJECTS], |member| {
-        let mut object = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
+        let mut object = json::parse(member.json.as_bytes())?;
         let marking = object_markings.get(&member.step).unwrap_or(&member.marking);
 
         // Redaction may have removed required properties, and the marking may be stricter than the object says.
         let repaired = repair_and_relabel_object(&object, marking, view.is_full(), defaults);
         if let Some(text) = &repaired {
-            object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
+            object = json::parse(text.as_bytes())?;
         }
 
         // Add the PAP:RED label where it is needed. Each edit gives new text, which is parsed again.
         let labelled = labeller.as_mut().and_then(|labeller| labeller.add_red_pap_if_missing(&object, marking));
         if let Some(text) = &labelled {
-            object = json::parse(text.as_bytes()).map_err(RebuildError::Value)?;
+            object = json::parse(text.as_bytes())?;
         }
 
         // Earlier releases accepted patterns of any size, so pass them through unparsed.
@@ -73,7 +73,7 @@ pub(crate) fn rebuild_and_visit_valid_objects(
 
     // If any object was labelled PAP:RED above, the definition of that label must go with it.
     if let Some((definition, marking)) = labeller.and_then(RedPapLabeller::into_definition) {
-        visit(&json::parse(definition.as_bytes()).map_err(RebuildError::Value)?, marking);
+        visit(&json::parse(definition.as_bytes())?, marking);
     }
 
     let describe =
@@ -115,8 +115,7 @@ pub(super) fn rebuild(view: &VerifiedView) -> Result<Vec<u8>, RebuildError> {
     if count == 0 {
         return Ok(bundle);
     }
-    Ok(replace_member(&json::parse(&bundle).map_err(RebuildError::Value)?, OBJECTS, format!("[{objects}]"))
-        .into_bytes())
+    Ok(replace_member(&json::parse(&bundle)?, OBJECTS, format!("[{objects}]")).into_bytes())
 }
 
 /// The bundle without its objects.
@@ -258,7 +257,7 @@ impl RedPapLabeller {
         let mut known = MarkingDefinitions::default();
         let mut ids = BTreeSet::new();
         json::each_member(view.units(), &[OBJECTS], |member| {
-            let object = json::parse(member.json.as_bytes()).map_err(RebuildError::Value)?;
+            let object = json::parse(member.json.as_bytes())?;
             if object.has_text("type", "marking-definition") {
                 known.add_if_marking_definition(&object, &mut Vec::new());
                 ids.extend(object.text_at("id").map(String::from));

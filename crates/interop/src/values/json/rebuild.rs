@@ -45,7 +45,7 @@ impl DocumentBuilder {
         }
 
         // Accept only scalars, `{}` and `[]`. Otherwise another hub could smuggle in members with no path of their own.
-        let token = parse(value.as_bytes()).map_err(RebuildError::Value)?;
+        let token = parse(value.as_bytes())?;
         if !Self::is_leaf(&token.kind) {
             return Err(RebuildError::Container);
         }
