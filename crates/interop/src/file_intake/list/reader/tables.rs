@@ -81,24 +81,15 @@ impl ListReader<'_> {
         if let Some(text) = lone_cell
             && (parsed.unread.is_none() || is_heading || !text.contains('.'))
         {
-            return self.read_lone_cell(LineCursor { line: text, ..cursor }, record, signs);
+            // It is read like a line outside the table, but does not end the table.
+            let is_plain_prose = record.lines == 1 && cursor.signs.is_empty() && text.len() > LABEL_CELL_BYTES_MAX;
+            let signs = if is_plain_prose { cursor.signs } else { signs };
+            self.read_text_line(LineCursor { line: text, signs, ..cursor })?;
+            self.is_interrupted = false;
+            return Ok(());
         }
 
         self.read_row_without_values(cursor, record, &parsed, signs);
-        Ok(())
-    }
-
-    /// Reads a row's only cell like a line outside the table, but does not end the table.
-    fn read_lone_cell(
-        &mut self,
-        cursor: LineCursor<'_>,
-        record: &Record,
-        signs: RestrictionSigns,
-    ) -> Result<(), IntakeError> {
-        let is_plain_prose = record.lines == 1 && cursor.signs.is_empty() && cursor.line.len() > LABEL_CELL_BYTES_MAX;
-        let signs = if is_plain_prose { cursor.signs } else { signs };
-        self.read_text_line(LineCursor { signs, ..cursor })?;
-        self.is_interrupted = false;
         Ok(())
     }
 
@@ -113,33 +104,20 @@ impl ListReader<'_> {
         let filled: Vec<&String> = record.cells.iter().filter(|cell| !cell.is_empty()).collect();
         let begins_with_type = record.cells.first().is_some_and(|cell| TypeHint::from_type_name(cell).is_some());
 
-        if parsed.unread.is_none() && begins_with_type {
-            self.apply_labels_and_record_outcome(
-                cursor,
-                signs,
-                LabelScope::Open,
-                self.classify_text(cursor.line, signs),
-            );
+        let (scope, outcome) = if parsed.unread.is_none() && begins_with_type {
+            (LabelScope::Open, self.classify_text(cursor.line, signs))
         } else if let Some(title) = filled.first()
             && signs::names_victim(title)
         {
             self.section.apply_heading(title);
-            self.apply_labels_and_record_outcome(
-                cursor,
-                signs,
-                LabelScope::Section,
-                self.classify_text(cursor.line, signs),
-            );
+            (LabelScope::Section, self.classify_text(cursor.line, signs))
         } else {
             self.other_lines += 1;
-            self.apply_labels_and_record_outcome(cursor, signs, LabelScope::Open, LineOutcome::NotUnderstood);
-        }
+            (LabelScope::Open, LineOutcome::NotUnderstood)
+        };
+        self.apply_labels_and_record_outcome(cursor, signs, scope, outcome);
 
-        self.report_multiline_cells(cursor, &filled);
-    }
-
-    /// Reports the cells that go on in further lines, since the report of a row shows only its first line.
-    fn report_multiline_cells(&mut self, cursor: LineCursor<'_>, filled: &[&String]) {
+        // The report of a row shows only its first line.
         if filled.len() > 1 {
             let line = self.event.report.line_location(cursor.number);
             for cell in filled.iter().filter(|cell| cell.contains('\n')) {
