@@ -358,8 +358,7 @@ impl Column {
     }
 
     fn has_asn_header(&self) -> bool {
-        self.words.iter().any(|word| word.ends_with("asn"))
-            || !self.words.is_empty() && has_word(AS_HEADERS, &self.words.concat())
+        self.words.iter().any(|word| word.ends_with("asn")) || has_word(AS_HEADERS, &self.words.concat())
     }
 
     pub(super) fn to_column_use(&self, at: usize) -> ColumnUse {

@@ -167,7 +167,8 @@ fn form_known_compound_term(first: &str, second: &str) -> bool {
 
 pub(super) fn has_word(list: &str, word: &str) -> bool {
     // Most words are in no list, and `contains` finds that out much faster.
-    list.contains(word)
+    !word.is_empty()
+        && list.contains(word)
         && list.match_indices(word).any(|(at, _)| {
             let is_boundary = |byte: Option<&u8>| byte.is_none_or(|byte| *byte == b' ');
             is_boundary(list.as_bytes().get(at.wrapping_sub(1))) && is_boundary(list.as_bytes().get(at + word.len()))
@@ -336,7 +337,7 @@ pub(super) fn is_attacker_heading(words: &[String]) -> bool {
 
 /// Whether a heading is that of an abuse report: "Bots", "Open resolvers in your network".
 pub(super) fn is_victim_heading(words: &[String]) -> bool {
-    let is_category = !words.is_empty() && has_word("amplifiers bots drones openresolvers", &words.concat());
+    let is_category = has_word("amplifiers bots drones openresolvers", &words.concat());
     is_category || has_any_word(words, "your ihrem") && host_role_from_words(words) == Some(HostRole::Victim)
 }
 

@@ -150,7 +150,7 @@ const VERDICTS: &str = "adware apt botnet loader rat spyware stealer suspicious 
 pub(super) fn is_handling_header(words: &[String]) -> bool {
     let is_qualified = matches!(words, [first, second]
         if has_word(QUALIFIERS, second) && signs::field_kind(first) == Some(FieldKind::Handling));
-    is_qualified || !words.is_empty() && has_word(HEADERS, &words.concat())
+    is_qualified || has_word(HEADERS, &words.concat())
 }
 
 /// Whether a header such as `Classification` can also be about the kind of threat.
@@ -212,7 +212,8 @@ fn is_unrestricted(header: &[String], cell: &str) -> bool {
     let joined = split_words(cell).concat();
     let allowing =
         if has_any_word(header, LIMITS) { "false keine nein no non none" } else { "allowed ja ok oui true y yes" };
-    !joined.is_empty() && (has_word(UNLIMITED, &joined) || has_word(allowing, &joined))
+    has_word(UNLIMITED, &joined)
+        || has_word(allowing, &joined)
         || may_classify_threats(header) && names_threat_kind(cell)
 }
 

@@ -50,7 +50,7 @@ const CLOSING_WORDS_MAX: usize = 4;
 /// Whether a line opens a mail.
 pub(super) fn is_greeting(line: &str) -> bool {
     let joined = split_words(line).concat();
-    !joined.is_empty() && has_word(GREETINGS, &joined)
+    has_word(GREETINGS, &joined)
 }
 
 /// Whether a line closes a mail, also with a name or a second language after it.
@@ -71,7 +71,7 @@ pub(super) fn has_restriction_word(text: &str) -> bool {
     let plain = text.split_whitespace().filter(|token| !token.trim_end_matches('.').contains(['.', '/', '\\', '@']));
     plain
         .flat_map(|token| token.split(|c: char| !c.is_alphanumeric()))
-        .any(|word| !word.is_empty() && has_word(LIMITING, &word.to_lowercase()))
+        .any(|word| has_word(LIMITING, &word.to_lowercase()))
 }
 
 /// Whether a text has at least three words and ends like a sentence, unlike "Example Hosting Ltd.".

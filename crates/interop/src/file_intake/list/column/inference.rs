@@ -274,7 +274,7 @@ fn split_key(header: &str) -> (&str, &str) {
 
 fn find_meaning(name: &str) -> Option<ColumnMeaning> {
     let joined = split_words(name).concat();
-    HEADERS.iter().find(|(_, headers)| !joined.is_empty() && has_word(headers, &joined)).map(|(meaning, _)| *meaning)
+    HEADERS.iter().find(|(_, headers)| has_word(headers, &joined)).map(|(meaning, _)| *meaning)
 }
 
 /// Whether a header is that of malware families.

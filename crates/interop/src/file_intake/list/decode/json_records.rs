@@ -378,7 +378,7 @@ const ERROR_MEMBERS_MAX: usize = 4;
 /// Whether a key is in a list, whatever its case and punctuation.
 fn is_key_in(list: &str, key: &str) -> bool {
     let joined = split_words(key).concat();
-    !joined.is_empty() && has_word(list, &joined)
+    has_word(list, &joined)
 }
 
 fn is_list_key(key: &str) -> bool {
