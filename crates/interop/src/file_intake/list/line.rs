@@ -45,24 +45,10 @@ pub(super) fn parse_row(line: &str, hint: TypeHint) -> Option<ParsedRow> {
     let values = parse_unprefixed_values(text, hint).or_else(|| parse_prefixed_values(text, hint, &mut row));
 
     let values = values.unwrap_or(LeadingValues { entries: Vec::new(), rest: text });
-    add_values_and_remarks(row, values, trailing_remark, hint)
-}
 
-/// Whether the text after the values becomes their shared comment.
-fn can_share_remarks(values: &LeadingValues<'_>) -> bool {
     // A link may only be part of a sentence, and the other end of `a -> b` may be a victim.
     let has_non_link = values.entries.iter().any(|entry| entry.type_name != "link");
-    has_non_link && !values.rest.starts_with("->") && !values.rest.starts_with('→')
-}
-
-/// Adds a line's leading values, further values and remarks to its row. Returns `None` if it has no value.
-fn add_values_and_remarks(
-    mut row: ParsedRow,
-    values: LeadingValues<'_>,
-    trailing_remark: &str,
-    hint: TypeHint,
-) -> Option<ParsedRow> {
-    let shares_remarks = can_share_remarks(&values);
+    let shares_remarks = has_non_link && !values.rest.starts_with("->") && !values.rest.starts_with('→');
     row.entries = values.entries;
     let inline_remark = split_extra_values_from_remark(values.rest, hint, &mut row.entries);
     if row.entries.is_empty() {
@@ -201,45 +187,6 @@ struct Prefix<'t> {
     has_colon: bool,
 }
 
-impl Prefix<'_> {
-    /// Returns the type that the prefix names. `Source:` and the like name a reference.
-    fn find_named_type(self, words: &[String]) -> Option<TypeHint> {
-        let is_source =
-            self.has_colon && words.iter().all(|word| hint::has_word("source blog report link see ref", word));
-        if is_source { Some(TypeHint::Reference) } else { TypeHint::from_header_words(words) }
-    }
-
-    /// Parses the values after the prefix. `Mutex:` states their type, while other prefixes only suggest one.
-    fn parse_following_values(self, rest: &str, named_type: Option<TypeHint>, hint: TypeHint) -> LeadingValues<'_> {
-        let states_type = self.has_colon && named_type == Some(hint) && hint != TypeHint::Name;
-        // Unlike in a cell, a remark can follow a URL without any mark.
-        let is_url = hint == TypeHint::Url && !rest.starts_with('/');
-        if states_type && !is_url {
-            cell::parse_typed_values(rest, hint)
-        } else {
-            cell::parse_leading_values(rest, hint)
-        }
-    }
-
-    /// After a prefix that names no type of indicator, the value itself must show that it is one.
-    fn accepts_following_value(self, value: &ListValue, named_type: Option<TypeHint>) -> bool {
-        match named_type {
-            Some(TypeHint::Reference) => value.type_name == "link" || value.is_hash_or_defanged(),
-            Some(TypeHint::Name) | None => self.has_colon && value.is_hash_or_defanged(),
-            Some(_) => true,
-        }
-    }
-
-    /// Records the restrictions and the verdict that the prefix states.
-    fn record_restrictions_and_verdict(self, words: &[String], row: &mut ParsedRow) {
-        row.signs = signs::find_signs_in_list_cell(self.text);
-        if prose::remark_needs_review(self.text) {
-            row.unread.push(self.text.to_owned());
-        }
-        row.is_benign = hint::states_benign_verdict(words);
-    }
-}
-
 /// Parses a line such as `C2 server: 192.0.2.1`, already split into its `prefix` and the `rest`. Returns the
 /// indicator values at the start of `rest`, and records in `row` what the prefix says about them. Returns `None` if
 /// the prefix does not introduce indicators.
@@ -256,13 +203,30 @@ fn parse_after_prefix<'t>(
         return None;
     }
 
-    let named_type = prefix.find_named_type(&words);
+    // `Source:` and the like name a reference.
+    let is_source =
+        prefix.has_colon && words.iter().all(|word| hint::has_word("source blog report link see ref", word));
+    let named_type = if is_source { Some(TypeHint::Reference) } else { TypeHint::from_header_words(&words) };
     let hint = choose_prefix_or_heading_type(named_type.or_else(|| TypeHint::from_keywords(&words)), heading_hint);
-    let mut values = prefix.parse_following_values(rest, named_type, hint);
+
+    // `Mutex:` states the type, while other prefixes only suggest one.
+    let states_type = prefix.has_colon && named_type == Some(hint) && hint != TypeHint::Name;
+    // Unlike in a cell, a remark can follow a URL without any mark.
+    let is_url = hint == TypeHint::Url && !rest.starts_with('/');
+    let mut values = if states_type && !is_url {
+        cell::parse_typed_values(rest, hint)
+    } else {
+        cell::parse_leading_values(rest, hint)
+    };
 
     // After an arbitrary prefix, the first value must itself look like an indicator: a hash, or `evil[.]com`.
     let first = values.entries.first()?;
-    if !is_victim && !prefix.accepts_following_value(first, named_type) {
+    let is_indicator = match named_type {
+        Some(TypeHint::Reference) => first.type_name == "link" || first.is_hash_or_defanged(),
+        Some(TypeHint::Name) | None => prefix.has_colon && first.is_hash_or_defanged(),
+        Some(_) => true,
+    };
+    if !is_victim && !is_indicator {
         return None;
     }
 
@@ -273,7 +237,11 @@ fn parse_after_prefix<'t>(
     if is_victim {
         values.entries = values.entries.into_iter().map(ListValue::into_victim).collect();
     }
-    prefix.record_restrictions_and_verdict(&words, row);
+    row.signs = signs::find_signs_in_list_cell(prefix.text);
+    if prose::remark_needs_review(prefix.text) {
+        row.unread.push(prefix.text.to_owned());
+    }
+    row.is_benign = hint::states_benign_verdict(&words);
     Some(values)
 }
 
