@@ -295,17 +295,6 @@ struct SheetDirectory {
     targets: HashMap<String, String>,
 }
 
-impl SheetDirectory {
-    /// Records the element if it declares a sheet, or the part that an id refers to.
-    fn record_sheet_or_relationship(&mut self, element: &BytesStart<'_>) {
-        match element.local_name().as_ref() {
-            "sheet" => self.sheets.extend(find_attribute(element, "name").zip(find_attribute(element, "id"))),
-            "Relationship" => self.targets.extend(find_attribute(element, "Id").zip(find_attribute(element, "Target"))),
-            _ => {}
-        }
-    }
-}
-
 /// Whether a font name or number format is too long. The library copies these into every style that uses them.
 fn is_oversized_style(element: &BytesStart<'_>) -> bool {
     ["name", "numFmt", "scheme"].contains(&element.local_name().as_ref()) && element.len() > STYLE_BYTES_MAX
@@ -329,7 +318,12 @@ fn read_sheet_directory(package: &mut Package<'_>, names: &[String]) -> Result<S
                 return Err(too_large_error("the supported number or size of styles and settings"));
             }
 
-            directory.record_sheet_or_relationship(&element);
+            let pair = |key, value| find_attribute(&element, key).zip(find_attribute(&element, value));
+            match element.local_name().as_ref() {
+                "sheet" => directory.sheets.extend(pair("name", "id")),
+                "Relationship" => directory.targets.extend(pair("Id", "Target")),
+                _ => {}
+            }
             Ok(())
         })?;
     }
