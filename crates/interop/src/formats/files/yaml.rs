@@ -149,14 +149,9 @@ pub(super) fn parse(text: &str, within: Range<usize>, budget: &mut CopyBudget) -
         return Err(RuleError::new(within.start, cause, "split the rule"));
     }
 
-    parse_with_repairs(source, within.start, budget)
-}
-
-/// Parses a document that begins at the offset `start`.
-///
-/// pySigma accepts strings and lists that are indented too little, and our parser does not. They are repaired one by
-/// one. If that fails, the first error is reported.
-fn parse_with_repairs(source: &str, start: usize, budget: &mut CopyBudget) -> Result<Option<YamlNode>, RuleError> {
+    // pySigma accepts strings and lists that are indented too little, and our parser does not. They are repaired one by
+    // one. If that fails, the first error is reported.
+    let start = within.start;
     let mut source = Cow::Borrowed(source);
     let mut first_fault = None;
     for _ in 0..JOINS_MAX {
@@ -292,7 +287,10 @@ impl<'t> YamlReader<'t> {
                 return Err(invalid_yaml_error(at, "inside brackets, a value with `?` or a leading `:` needs quotes"));
             }
             // The type of an unquoted scalar follows from its form.
-            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => (parse_plain_scalar(text, at)?, anchor),
+            Event::Scalar(text, ScalarStyle::Plain, anchor, None) => {
+                let kind = infer_type(&text).map_err(|cause| invalid_yaml_error(at, cause))?;
+                (kind.map_or(YamlValue::Null, |kind| YamlValue::Scalar(text.into_owned(), kind)), anchor)
+            }
 
             // Quoted text, block text and anything tagged `!!str` is a string.
             Event::Scalar(text, _, anchor, tag)
@@ -385,15 +383,6 @@ impl<'t> YamlReader<'t> {
         }
         merged.append(&mut members);
         Ok(merged)
-    }
-}
-
-/// Gives an unquoted scalar the type that its form implies.
-fn parse_plain_scalar(text: Cow<'_, str>, at: usize) -> Result<YamlValue, RuleError> {
-    match infer_type(&text) {
-        Ok(Some(kind)) => Ok(YamlValue::Scalar(text.into_owned(), kind)),
-        Ok(None) => Ok(YamlValue::Null),
-        Err(cause) => Err(invalid_yaml_error(at, cause)),
     }
 }
 
