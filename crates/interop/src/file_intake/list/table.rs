@@ -77,7 +77,7 @@ fn is_sentence(text: &str) -> bool {
 
 /// Whether a cell of `line` can be a column's name. It must not be a value, although `source.ip` looks like one.
 fn can_be_column_name(text: &str, line: &str) -> bool {
-    let is_windows_path = text.contains(r":\") || text.contains(r"%\") || text.starts_with(r"\\");
+    let is_windows_path = text.contains(":\\") || text.contains("%\\") || text.starts_with("\\\\");
     if text.len() > HEADER_BYTES_MAX || is_windows_path {
         return false;
     }
