@@ -24,8 +24,10 @@ use crate::log::openings;
 use crate::log::outbox::{self, NEVER, find_leaf_binding_header};
 use crate::supervisor::resume_worker_panic;
 
-/// Polling period of the outbox. Short, because the first attempt often precedes the recipient's mirror of the leaf.
+/// How often waiting deliveries are tried. Short, because the first attempt often precedes the recipient's mirror of the leaf.
 const OUTBOX_PERIOD: Duration = Duration::from_secs(1);
+/// The longest sleep while nothing waits for a connected hub.
+const IDLE_PERIOD: Duration = Duration::from_secs(30);
 /// After a start, deliveries wait until a third hub confirms who was suspended or removed meanwhile, but no longer than
 /// this: in a crisis the recipient may be the only hub left.
 const CONFIRMATION_WAIT_MAX: Duration = Duration::from_secs(600);
@@ -38,16 +40,18 @@ const BACKOFF_S_MAX: u64 = 300;
 /// Empties the outbox for as long as the node runs.
 ///
 /// The outbox is the stored queue of messages for single hubs. This loop sends nothing itself: it wakes a sender
-/// task for each connected hub, whenever something is queued and at regular intervals.
+/// task for each connected hub that has any. Without those, it sleeps until something is queued or a hub connects.
 pub async fn run_outbox_loop(sync: Arc<Replicator>, job: Job<'_>) {
     let mut job = job.woken_by(&sync.log.outbox);
     let start = Instant::now();
     let mut connected = BTreeSet::new();
     let mut senders = BTreeMap::new();
     let mut tasks = JoinSet::new();
+    let mut pause = OUTBOX_PERIOD;
 
     loop {
-        job.wait(Next::NoticeOrAfter(OUTBOX_PERIOD)).await;
+        job.wait(Next::NoticeOrAfter(pause)).await;
+        pause = OUTBOX_PERIOD;
         resume_worker_panic(&mut tasks);
         job.record_success();
         let snapshot = sync.membership.snapshot();
@@ -62,18 +66,15 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>, job: Job<'_>) {
         let skip_confirmation = snapshot.active_hubs().len() <= 2 || start.elapsed() >= CONFIRMATION_WAIT_MAX;
 
         // A hub that has just connected gets its deliveries without further back-off.
-        let peers = sync.network.full_peers().into_iter();
-        let hubs: BTreeSet<HubId> = peers.map(|peer| peer.hub).collect();
-        for hub in hubs.difference(&connected) {
+        let addressees = block_in_place(|| list_connected_addressees(&sync));
+        for hub in addressees.difference(&connected) {
             if let Err(error) = block_in_place(|| reset_backoff(&sync, hub)) {
                 tracing::error!(%hub, %error, "the outbox cannot be written");
             }
         }
-        connected = hubs;
-
-        // After an error, each sender finds and reports it.
-        if block_in_place(|| sync.store.queues.delivery_count(1)).is_ok_and(|count| count == 0) {
-            continue;
+        connected = addressees;
+        if connected.is_empty() {
+            pause = IDLE_PERIOD;
         }
 
         for &hub in &connected {
@@ -91,6 +92,12 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>, job: Job<'_>) {
             wake.notify_one();
         }
     }
+}
+
+/// The connected hubs for which something waits. After an error, the hub's sender finds and reports it.
+fn list_connected_addressees(sync: &Replicator) -> BTreeSet<HubId> {
+    let hubs = sync.network.full_peers().into_iter().map(|peer| peer.hub);
+    hubs.filter(|hub| !sync.store.queues.deliveries_to(hub, 1).is_ok_and(|queued| queued.is_empty())).collect()
 }
 
 /// Makes all deliveries to a reconnected hub due. It may have been upgraded, and now accept what it rejected before.

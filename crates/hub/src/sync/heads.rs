@@ -89,6 +89,8 @@ pub(crate) async fn handle_writer_events(
             WriterEvent::AskPeers => sync.log.state.heads_wanted.notify_one(),
             WriterEvent::GateOpened(opening) => {
                 sync.log.state.set_status(LogStatus::Writer);
+                // A recovery may have queued the deliveries of leaves that were signed before.
+                sync.log.outbox.notify_one();
                 tracing::info!(?opening, "the log may be signed");
             }
             WriterEvent::Restored { hub, head } => {
