@@ -192,15 +192,17 @@ pub enum SuccessionError {
     Store(#[from] StoreError),
 }
 
-/// Repeats such publishes whenever there are any.
+/// Repeats such publishes whenever there are any. Only the start and a recovery of the log add them.
 pub async fn run_republish_loop(lifecycle: Arc<LifecycleService>, job: Job<'_>) {
+    let job = job.woken_by(&lifecycle.log.state.publishes_closed);
     job.run(Next::After(RETRY), || {
-        let is_open = lifecycle.log.writer.status().gate_open;
-        let left = if is_open { republish_pending(&lifecycle)? } else { 0 };
-        if left > 0 {
-            return Err(ServiceError::retryable_error(format!("{left} objects are still waiting to be republished")));
+        if !lifecycle.log.writer.status().gate_open {
+            return Ok(Next::After(GATE_PERIOD));
         }
-        Ok(Next::After(GATE_PERIOD))
+        match republish_pending(&lifecycle)? {
+            0 => Ok(Next::Notice),
+            left => Err(ServiceError::retryable_error(format!("{left} objects are still waiting to be republished"))),
+        }
     })
     .await;
 }

@@ -57,6 +57,8 @@ pub struct LogState {
     pub envelopes: Notify,
     /// The result of the last such fetch.
     pub(crate) recovered_envelopes: Mutex<Option<RecoveredEnvelopeCounts>>,
+    /// Notified when a recovery may have taken publishes out of the writer's queue, to be repeated.
+    pub(crate) publishes_closed: Notify,
     /// Notified when leaves are added to the queue for rebuilding.
     pub(crate) rebuild_queued: Notify,
     /// Held while that queue is changed or worked off.

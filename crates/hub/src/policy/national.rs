@@ -444,5 +444,7 @@ pub(crate) fn reapply_policy_after_recovery(policy: &PolicyService) -> Result<()
     let write_guard = policy.decision_lock.write();
     // An error is kept, and blocks releases.
     let _ = apply_required_policy_locked(policy, &write_guard);
-    dequeue_outdated_publishes(&policy.store, &policy.log.id)
+    let outcome = dequeue_outdated_publishes(&policy.store, &policy.log.id);
+    policy.log.state.publishes_closed.notify_one();
+    outcome
 }
