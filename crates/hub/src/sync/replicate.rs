@@ -140,7 +140,7 @@ impl ReplicationTask {
     }
 
     async fn run_periodic_maintenance(&mut self) {
-        block_in_place(|| self.sync.membership.expire_suspensions(self.sync.log.now()));
+        self.sync.membership.expire_suspensions(self.sync.log.now());
         self.step_engine(SyncEngineInput::Tick).await;
         let lag = self.engine.lag();
         self.status.send_modify(|status| status.lag = lag);
