@@ -9,6 +9,7 @@ use rocksdb::{
     ErrorKind, IteratorMode, LruCacheOptions, Options, ReadOptions, SliceTransform, WriteBatch, WriteOptions,
 };
 use rustix::fs::statvfs;
+use rustix::process::{Resource, getrlimit};
 
 use crate::error::{Result, StoreError};
 use crate::schema::{Cf, prefix_end};
@@ -165,21 +166,20 @@ pub(super) enum CommitMode {
     Unlogged,
 }
 
-/// Memory and file limits.
+/// Limits on memory and disk space.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreOptions {
     /// Cache of blocks, indexes and filters, shared by the column families.
     pub cache_bytes: usize,
     /// Unflushed rows of all column families.
     pub memtable_bytes: usize,
-    pub open_files: i32,
     /// Writes are rejected below this much free disk space, so that memtables can always be flushed.
     pub reserve_bytes: u64,
 }
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self { cache_bytes: 16 << 20, memtable_bytes: 16 << 20, open_files: 256, reserve_bytes: 64 << 20 }
+        Self { cache_bytes: 16 << 20, memtable_bytes: 16 << 20, reserve_bytes: 64 << 20 }
     }
 }
 
@@ -189,6 +189,8 @@ const BLOB_FILE_BYTES: u64 = 64 << 20;
 /// The oldest fraction of blob files that compaction garbage-collects. Keys are random, so every compaction touches all of them,
 /// and RocksDB's default of 0.25 rewrites each blob several times. Most blobs expire in file order anyway.
 const BLOB_GC_AGE_CUTOFF: f64 = 0.05;
+/// Enough for a terabyte of tables.
+const OPEN_FILES_MAX: u64 = 16_384;
 /// Maximum number of level-0 tables of pieces before writes stall.
 const PIECE_TABLES_MAX: i32 = 10_000;
 /// Few cache shards, because a block larger than its shard is never cached, and a full table's filter has about 2 MB.
@@ -226,7 +228,9 @@ fn common_options(options: &StoreOptions) -> Options {
     db.set_max_background_jobs(2);
     db.set_db_write_buffer_size(options.memtable_bytes);
     db.set_max_total_wal_size(options.memtable_bytes as u64 * 2);
-    db.set_max_open_files(options.open_files);
+    // A look-up in a closed table reloads its filter. The rest of the process's files are left for connections.
+    let files_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    db.set_max_open_files((files_max / 4).min(OPEN_FILES_MAX) as i32);
     // Without a size, RocksDB's diagnostic log rotates only at a start, and each erasure adds over 100 KiB to it.
     db.set_max_log_file_size(2 << 20);
     db.set_keep_log_file_num(2);
