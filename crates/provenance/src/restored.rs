@@ -56,35 +56,38 @@ fn put_or_delete_queue_row(batch: &mut Batch<'_>, row: u64, urgent: bool, leaves
 
 /// Frees the idempotency keys of leaves that will never be logged. Keeps those with an object as [`ClosedPublish`]es.
 fn discard_leaves_keeping_objects(batch: &mut Batch<'_>, leaves: Vec<PreparedLeaf>) -> Result<()> {
-    let mut next_row = reserve_number(batch, "intake")?;
     for leaf in leaves {
         if let Some(key) = leaf.publish_key {
             batch.delete(Cf::PublishKey, key.0);
         }
+
         if leaf.object.is_some() {
-            put_or_delete_queue_row(batch, CLOSED | next_row, false, vec![leaf]);
-            next_row += 1;
+            keep_as_closed_publish(batch, leaf)?;
         } else {
             leaf.delete_large_values(batch);
         }
     }
+    Ok(())
+}
 
-    batch.put(Cf::Meta, Key::from_bytes(b"intake"), next_row.to_be_bytes());
+/// Keeps a leaf's object in a row that the writer ignores, so that it can be published again.
+fn keep_as_closed_publish(batch: &mut Batch<'_>, leaf: PreparedLeaf) -> Result<()> {
+    let row = CLOSED | reserve_number(batch, "intake")?;
+    put_or_delete_queue_row(batch, row, false, vec![leaf]);
     Ok(())
 }
 
 /// Puts `leaves` at the front of the durable queue, by giving them a new row and moving the `queued` rows behind it.
 fn prepend_to_queue(batch: &mut Batch<'_>, leaves: Vec<PreparedLeaf>, queued: Vec<(u64, DurableAppend)>) -> Result<()> {
     let urgent = leaves.iter().any(|leaf| leaf.entry.leaf.flags.urgent);
-    let mut row = reserve_number(batch, "intake")?;
+    let row = reserve_number(batch, "intake")?;
     batch.put_row(Cf::Intake, Key::from_number(row), &DurableAppend { urgent, leaves });
 
     for (old_row, append) in queued {
-        row += 1;
+        let row = reserve_number(batch, "intake")?;
         batch.delete(Cf::Intake, Key::from_number(old_row));
         batch.put_row(Cf::Intake, Key::from_number(row), &append);
     }
-    batch.put(Cf::Meta, Key::from_bytes(b"intake"), (row + 1).to_be_bytes());
     Ok(())
 }
 
@@ -370,26 +373,6 @@ impl Store {
         number: LogNumber,
         first: LeafIndex,
     ) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
-        let mut undo_records = self.collect_publish_key_undo_records(number, first)?;
-
-        for record in self.db.scan_rows::<ObjectRecord>(Cf::Object, &[], None) {
-            let record = record?;
-            let index = record.object.index;
-            if index >= first && self.logs.log_number(&record.object.log).is_ok_and(|object_log| object_log == number) {
-                let empty = LeafUndoRecord { index, publish_key: None, object: None };
-                undo_records.entry(index).or_insert(empty).object = Some(record.object);
-            }
-        }
-
-        Ok(undo_records)
-    }
-
-    /// Starts an undo record for each leaf from `first` on that has an idempotency key.
-    fn collect_publish_key_undo_records(
-        &self,
-        number: LogNumber,
-        first: LeafIndex,
-    ) -> Result<BTreeMap<LeafIndex, LeafUndoRecord>> {
         let mut undo_records = BTreeMap::new();
         for row in self.db.scan(Cf::PublishKey, &[], None) {
             let (key, value) = row?;
@@ -402,6 +385,16 @@ impl Store {
                 undo_records.insert(index, LeafUndoRecord { index, publish_key, object: None });
             }
         }
+
+        for record in self.db.scan_rows::<ObjectRecord>(Cf::Object, &[], None) {
+            let record = record?;
+            let index = record.object.index;
+            if index >= first && self.logs.log_number(&record.object.log).is_ok_and(|object_log| object_log == number) {
+                let empty = LeafUndoRecord { index, publish_key: None, object: None };
+                undo_records.entry(index).or_insert(empty).object = Some(record.object);
+            }
+        }
+
         Ok(undo_records)
     }
 
@@ -435,84 +428,56 @@ impl Store {
     pub fn take_back_publishes(&self, mut is_valid: impl FnMut(&Entry, Option<&AuditPart>) -> bool) -> Result<usize> {
         let queued = self.load_queued_appends()?;
         let (_commit, mut batch) = self.db.begin_commit();
-        let mut canceller = PublishCanceller { next_row: reserve_number(&mut batch, "intake")?, cancelled: 0 };
+        let mut cancelled = 0;
 
         for (row, DurableAppend { urgent, leaves }) in queued {
-            let queued_count = leaves.len();
-            let remaining = canceller.cancel_invalid_publishes(&mut batch, leaves, &mut is_valid);
-            if remaining.is_empty() || remaining.len() < queued_count {
+            let (invalid, remaining) = partition_by_validity(leaves, &mut is_valid);
+            if !invalid.is_empty() || remaining.is_empty() {
                 put_or_delete_queue_row(&mut batch, row, urgent, remaining);
             }
+
+            for leaf in invalid {
+                cancelled += usize::from(is_decision(&leaf));
+                // A history release has no object to keep, and the hub repeats it by itself.
+                if leaf.object.is_some() {
+                    keep_as_closed_publish(&mut batch, leaf)?;
+                } else {
+                    discard_leaves_keeping_objects(&mut batch, vec![leaf])?;
+                }
+            }
         }
 
-        if canceller.cancelled > 0 {
-            batch.put(Cf::Meta, Key::from_bytes(b"intake"), canceller.next_row.to_be_bytes());
+        if cancelled > 0 {
             batch.commit()?;
         }
-        Ok(canceller.cancelled)
+        Ok(cancelled)
     }
 }
 
-/// Takes publishes out of the durable queue, for [`Store::take_back_publishes`].
-struct PublishCanceller {
-    /// The next free row of the queue.
-    next_row: u64,
-    cancelled: usize,
+/// Splits queued leaves into those of the publishes that `is_valid` no longer allows, and the others.
+///
+/// A publish is one leaf with the policy's decision, followed by the leaves that this decision permitted. They go
+/// together, except for those such as key grants, which other publishes may use.
+fn partition_by_validity(
+    leaves: Vec<PreparedLeaf>,
+    is_valid: &mut dyn FnMut(&Entry, Option<&AuditPart>) -> bool,
+) -> (Vec<PreparedLeaf>, Vec<PreparedLeaf>) {
+    // The verdict on the latest decision, which applies to all leaves up to the next one.
+    let mut is_cancelled = false;
+    leaves.into_iter().partition(|leaf| {
+        if is_decision(leaf) {
+            is_cancelled = !is_valid(&leaf.entry, leaf.audit.as_ref());
+        } else if leaf.entry.opening.is_some() {
+            // A public leaf, such as a change of policy, can affect later verdicts. The answer for it is ignored.
+            is_valid(&leaf.entry, leaf.audit.as_ref());
+        }
+        is_cancelled && (leaf.object.is_some() || leaf.publish_key.is_some())
+    })
 }
 
-impl PublishCanceller {
-    /// Cancels the queued publishes that `is_valid` no longer allows, for example because the sharing policy has
-    /// changed while they waited. Returns the log entries (leaves) that stay queued.
-    ///
-    /// In `leaves`, a publish is one entry with the policy's decision, followed by the entries that this decision
-    /// permitted. They are cancelled together, except entries such as key grants that other publishes may use.
-    fn cancel_invalid_publishes(
-        &mut self,
-        batch: &mut Batch<'_>,
-        leaves: Vec<PreparedLeaf>,
-        is_valid: &mut dyn FnMut(&Entry, Option<&AuditPart>) -> bool,
-    ) -> Vec<PreparedLeaf> {
-        let mut remaining = Vec::with_capacity(leaves.len());
-        // The verdict on the latest decision, which applies to all leaves up to the next one.
-        let mut is_cancelled = false;
-        for leaf in leaves {
-            // A decision either carries the published document, or releases earlier ones.
-            let is_decision = leaf.object.is_some() || is_history_release(&leaf);
-            if is_decision {
-                is_cancelled = !is_valid(&leaf.entry, leaf.audit.as_ref());
-            } else if leaf.entry.opening.is_some() {
-                // Show the callback the public leaves too, such as a change of policy, which can affect its later
-                // verdicts. Its answer for these is ignored.
-                is_valid(&leaf.entry, leaf.audit.as_ref());
-            }
-
-            if is_cancelled {
-                // `cancel_or_keep_leaf` hands back a leaf that belongs to no single publish, and so stays queued.
-                remaining.extend(self.cancel_or_keep_leaf(batch, leaf));
-            } else {
-                remaining.push(leaf);
-            }
-        }
-        remaining
-    }
-
-    /// Cancels a leaf of an invalid publish. Returns it if it belongs to no publish, and so stays queued.
-    fn cancel_or_keep_leaf(&mut self, batch: &mut Batch<'_>, leaf: PreparedLeaf) -> Option<PreparedLeaf> {
-        if leaf.object.is_some() {
-            // Keep the object in a row that the writer ignores, so that it can be published again.
-            put_or_delete_queue_row(batch, CLOSED | self.next_row, false, vec![leaf]);
-            self.next_row += 1;
-            self.cancelled += 1;
-            return None;
-        }
-        let Some(key) = leaf.publish_key else { return Some(leaf) };
-
-        // A history release is not kept, because the hub repeats it by itself.
-        self.cancelled += usize::from(is_history_release(&leaf));
-        batch.delete(Cf::PublishKey, key.0);
-        leaf.delete_large_values(batch);
-        None
-    }
+/// A decision either carries the published document, or releases an earlier one.
+fn is_decision(leaf: &PreparedLeaf) -> bool {
+    leaf.object.is_some() || is_history_release(leaf)
 }
 
 /// A history release has an idempotency key instead of an object.
