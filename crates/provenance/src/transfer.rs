@@ -216,21 +216,16 @@ fn copy_rows(
     target.db.flush()
 }
 
-/// The key and value of one row.
-type MigratedRow = (Vec<u8>, Vec<u8>);
-
 /// Reads about [`STEP_BYTES`] of rows, and adds them to the totals in `done`.
-fn read_batch(
-    rows: &mut dyn Iterator<Item = Result<MigratedRow, StoreError>>,
-    done: &mut MigrationTotals,
-) -> Result<Vec<MigratedRow>, StoreError> {
+fn read_batch(rows: &mut dyn Iterator<Item = Result<Row>>, done: &mut MigrationTotals) -> Result<Vec<Row>> {
     let mut batch = Vec::new();
     let batch_end = done.bytes + STEP_BYTES as u64;
     while done.bytes < batch_end
-        && let Some(row) = rows.next().transpose()?
+        && let Some((key, value)) = rows.next().transpose()?
     {
-        done.add_row(&row);
-        batch.push(row);
+        done.rows += 1;
+        done.bytes += (key.len() + value.len()) as u64;
+        batch.push((key, value));
     }
     Ok(batch)
 }
@@ -243,55 +238,21 @@ fn verify_copy(
 ) -> Result<MigrationTotals, MigrateError> {
     let mut done = MigrationTotals::default();
     for part in MigrationPart::all() {
-        verify_copied_store_part(source, target, part, &mut done, progress)?;
+        let mut originals = source.read_rows(part)?.fuse();
+        let mut copies = target.read_rows(part)?;
+        loop {
+            // Both sides are sorted. After the last original, one more read shows whether the copy has too many rows.
+            let batch = read_batch(&mut originals, &mut done)?;
+            if batch != copies.by_ref().take(batch.len().max(1)).collect::<Result<Vec<_>>>()? {
+                return Err(MigrateError::Differs { part: part.name() });
+            }
+            if batch.is_empty() {
+                break;
+            }
+            progress(MigrationProgress { phase: MigrationPhase::Verifying, part: part.name(), done });
+        }
     }
     Ok(done)
-}
-
-/// Reads back one part of a store that was copied between RocksDB and PostgreSQL, and fails at the first row that
-/// differs from the source.
-///
-/// This runs before the source is retired, so a bad copy loses nothing. The rows are added to `done`, the running
-/// totals of all parts.
-fn verify_copied_store_part(
-    source: &MigrationSide<'_>,
-    target: &MigrationSide<'_>,
-    part: MigrationPart,
-    done: &mut MigrationTotals,
-    progress: &mut dyn FnMut(MigrationProgress),
-) -> Result<(), MigrateError> {
-    let mut originals = source.read_rows(part)?;
-    let mut copies = target.read_rows(part)?;
-    let mut reported_bytes = done.bytes;
-
-    loop {
-        // Both sides are sorted, so compare them in step. If one ends early, its `None` differs from the other's row.
-        let original = originals.next().transpose()?;
-        if original != copies.next().transpose()? {
-            return Err(MigrateError::Differs { part: part.name() });
-        }
-        let Some(row) = original else { break };
-
-        // Report progress at regular steps.
-        done.add_row(&row);
-        if done.bytes - reported_bytes >= STEP_BYTES as u64 {
-            progress(MigrationProgress { phase: MigrationPhase::Verifying, part: part.name(), done: *done });
-            reported_bytes = done.bytes;
-        }
-    }
-
-    // Report the last, partial step.
-    if done.bytes > reported_bytes {
-        progress(MigrationProgress { phase: MigrationPhase::Verifying, part: part.name(), done: *done });
-    }
-    Ok(())
-}
-
-impl MigrationTotals {
-    fn add_row(&mut self, (key, value): &(Vec<u8>, Vec<u8>)) {
-        self.rows += 1;
-        self.bytes += (key.len() + value.len()) as u64;
-    }
 }
 
 type Rows<'a> = Box<dyn Iterator<Item = Result<Row>> + 'a>;
