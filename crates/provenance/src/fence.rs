@@ -15,12 +15,11 @@ use cresset_protocol::log::writer::FenceValue;
 use minicbor::{Decode, Encode};
 
 use crate::error::{PostgresError, Result, StoreError};
-use crate::files::{private_write_options, read_if_present};
+use crate::files::{lock_exclusively, private_write_options, read_if_present, write_atomically};
 use crate::postgres::{FENCES, PgTables};
 
 /// A log's anti-rollback fence: a record of the newest head that may have been signed, used to detect a restored database.
 pub struct Fence {
-    dir: PathBuf,
     file: PathBuf,
     origin: Origin,
     backend: FenceBackend,
@@ -57,18 +56,8 @@ impl Fence {
     /// # Errors
     /// [`StoreError::Locked`] if another process holds it, or I/O errors.
     pub fn open(dir: &Path, origin: &Origin) -> Result<Self> {
-        let generation = origin.generation();
         std::fs::create_dir_all(dir).map_err(StoreError::from_io(dir))?;
-        let lock_path = dir.join(format!("prov-{generation}.lock"));
-        let lock = private_write_options()
-            .create(true)
-            .truncate(false)
-            .open(&lock_path)
-            .map_err(StoreError::from_io(&lock_path))?;
-        lock.try_lock().map_err(|error| match error {
-            std::fs::TryLockError::WouldBlock => StoreError::Locked { path: dir.to_owned() },
-            std::fs::TryLockError::Error(source) => StoreError::Io { path: lock_path.clone(), source },
-        })?;
+        let lock = lock_exclusively(&dir.join(format!("prov-{}.lock", origin.generation())), dir)?;
         Ok(Self::new(FenceBackend::File { _lock: lock }, dir, origin))
     }
 
@@ -81,7 +70,7 @@ impl Fence {
 
     fn new(medium: FenceBackend, dir: &Path, origin: &Origin) -> Self {
         let file = dir.join(format!("prov-{}.fence", origin.generation()));
-        Self { dir: dir.to_owned(), file, origin: origin.clone(), backend: medium }
+        Self { file, origin: origin.clone(), backend: medium }
     }
 
     /// The value on disk.
@@ -111,9 +100,11 @@ impl Fence {
             return Ok(tables.put(FENCES, self.file_name_bytes(), &encode_slot(&slot).repeat(2))?);
         }
 
-        let result =
-            if newest.is_some() { self.overwrite_older_slot(&slot) } else { self.create_file_atomically(&slot) };
-        result.map_err(StoreError::from_io(&self.file))
+        if newest.is_none() {
+            // A partial file would prevent the next start.
+            return write_atomically(&self.file, &[encode_slot(&slot), [0; SLOT_BYTES]].concat());
+        }
+        self.overwrite_older_slot(&slot).map_err(StoreError::from_io(&self.file))
     }
 
     /// Writes and syncs a slot. The file's two slots take turns, so a torn write leaves the previous value intact.
@@ -122,18 +113,6 @@ impl Fence {
         let file = private_write_options().open(&self.file)?;
         file.write_all_at(&encode_slot(slot), offset)?;
         file.sync_data()
-    }
-
-    /// Creates the file atomically, because a partial file would prevent the next start.
-    fn create_file_atomically(&self, slot: &FenceSlot) -> std::io::Result<()> {
-        let temporary = self.file.with_extension("new");
-        let file = private_write_options().create(true).truncate(true).open(&temporary)?;
-        file.set_len(2 * SLOT_BYTES as u64)?;
-        file.write_all_at(&encode_slot(slot), 0)?;
-        file.sync_all()?;
-        std::fs::rename(&temporary, &self.file)?;
-        // The new name itself must survive a power cut.
-        File::open(&self.dir)?.sync_all()
     }
 
     fn file_name_bytes(&self) -> &[u8] {

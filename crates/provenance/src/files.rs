@@ -1,6 +1,6 @@
 //! File operations: private modes, synced writes, checksums.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -30,6 +30,16 @@ pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> Result<()> {
     write_synced(&new, bytes)?;
     fs::rename(&new, path).map_err(StoreError::from_io(path))?;
     sync_folder(path.parent().unwrap_or(Path::new(".")))
+}
+
+/// Locks the file at `path` until the result is dropped. `guarded` is what the error names if another process has it.
+pub(crate) fn lock_exclusively(path: &Path, guarded: &Path) -> Result<File> {
+    let file = private_write_options().create(true).truncate(false).open(path).map_err(StoreError::from_io(path))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::WouldBlock) => Err(StoreError::Locked { path: guarded.to_owned() }),
+        Err(TryLockError::Error(source)) => Err(StoreError::Io { path: path.to_owned(), source }),
+    }
 }
 
 /// Options for writing a file that only its owner can read.

@@ -1,6 +1,6 @@
 //! The RocksDB back end, with its settings and its lock file.
 
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{
@@ -12,6 +12,7 @@ use rustix::fs::statvfs;
 use rustix::process::{Resource, getrlimit};
 
 use crate::error::{Result, StoreError};
+use crate::files::lock_exclusively;
 use crate::schema::{Cf, prefix_end};
 
 /// Maximum key length in column families that have a prefix filter.
@@ -334,13 +335,6 @@ impl StoreLock {
     /// # Errors
     /// [`StoreError::Locked`] while another process, or another [`Store`](crate::Store) of this one, has the database.
     pub(crate) fn acquire(path: &Path) -> Result<Self> {
-        let lock_path = path.with_extension("lock");
-        let file = OpenOptions::new().write(true).create(true).truncate(false).open(&lock_path);
-        let file = file.map_err(StoreError::from_io(&lock_path))?;
-        match file.try_lock() {
-            Ok(()) => Ok(Self(file)),
-            Err(TryLockError::WouldBlock) => Err(StoreError::Locked { path: path.to_owned() }),
-            Err(TryLockError::Error(source)) => Err(StoreError::Io { path: lock_path, source }),
-        }
+        lock_exclusively(&path.with_extension("lock"), path).map(Self)
     }
 }

@@ -43,7 +43,6 @@ pub(crate) struct FileRepairOutcome {
 
 /// One correction can reveal more damage, so the repair runs up to this many rounds.
 const ROUNDS_MAX: usize = 64;
-const COPY_BYTES: usize = 4 << 20;
 
 /// Makes a database readable again, and reports what was lost. The caller holds the store lock.
 ///
@@ -160,15 +159,9 @@ impl DamagedDb {
     fn copy_to(&self, target: &Db) -> Result<()> {
         for cf in Cf::ALL {
             let mut batch = target.new_batch();
-            let mut bytes = 0;
             self.visit_readable_rows(*cf, |key, value| {
                 batch.put(*cf, key, value);
-                bytes += key.len() + value.len();
-                if bytes < COPY_BYTES {
-                    return Ok(());
-                }
-                bytes = 0;
-                batch.commit_and_restart()
+                batch.commit_if_full()
             })?;
             batch.commit_unsynced()?;
         }

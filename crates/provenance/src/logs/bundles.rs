@@ -313,7 +313,6 @@ fn decode_bundle(bundle: &[u8], position: u64, count: usize) -> Result<Vec<Store
     rows.skip(usize::try_from(position).unwrap_or(usize::MAX)).take(count).map(StoredRow::parse).collect()
 }
 
-const ROWS_PER_BATCH: usize = 16_384;
 /// Key length in both leaf indexes: digest prefix, log number and leaf index.
 const INDEX_KEY_BYTES: usize = DIGEST_PREFIX_BYTES + 4 + 8;
 
@@ -341,7 +340,6 @@ fn digest_prefix(digest: &[u8]) -> &[u8] {
 pub(crate) fn shorten_index_keys(db: &Db) -> Result<()> {
     let inconsistent = || StoreError::Inconsistent { what: "index of schema version 1" };
     let mut batch = db.new_batch();
-    let mut changed = 0;
     for cf in [Cf::LeafByHash, Cf::LeafByHeader] {
         for row in db.scan(cf, &[], None) {
             let (key, value) = row?;
@@ -356,11 +354,7 @@ pub(crate) fn shorten_index_keys(db: &Db) -> Result<()> {
             batch.delete(cf, &key);
             batch.put(cf, short_key, []);
 
-            // Commit in batches, so that a large index does not have to fit in memory.
-            changed += 1;
-            if changed % ROWS_PER_BATCH == 0 {
-                std::mem::replace(&mut batch, db.new_batch()).commit()?;
-            }
+            batch.commit_if_full()?;
         }
     }
     batch.commit()
