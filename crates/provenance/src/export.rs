@@ -15,7 +15,7 @@ use cresset_protocol::ids::{ConsortiumId, HeaderDigest, LeafIndex, LogId, Roster
 use cresset_protocol::limits::{ROSTER_BYTES_MAX, ROSTER_FRAME_BYTES_MAX};
 use cresset_protocol::log::bundle::{
     BundleManifest, BundledLog, LAYOUT_VERSION, LogPaths, SUSPENSIONS_PATH, Sidecar, SidecarItem, encode_leaves,
-    leaf_bundles, policy_path, roster_path, twin_path,
+    policy_path, roster_path, twin_path,
 };
 use cresset_protocol::log::bundle_signature::Period;
 use cresset_protocol::log::checkpoint::{KeyHint, Note, Origin};
@@ -241,12 +241,8 @@ impl Store {
         if period.is_unbounded() {
             return Ok(0..size.0);
         }
-        let mut times = Vec::new();
-        for (number, width) in leaf_bundles(size) {
-            let start = number * TILE_WIDTH;
-            times.extend(self.logs.entries(log, start..start + width)?.iter().map(|entry| entry.leaf.time));
-        }
-        Ok(period.leaves(times))
+        let times = self.logs.scan_entries(log, 0..size.0).map(|entry| Ok(entry?.1.leaf.time));
+        Ok(period.leaves(times.collect::<Result<Vec<_>>>()?))
     }
 
     /// Writes the files of leaves, headers and openings that overlap `range`. Returns the indexes whose audit parts are left out:
@@ -339,22 +335,19 @@ impl Store {
         period: Range<u64>,
     ) -> Result<()> {
         let mut selector = BackupSelector::default();
-        for (number, width) in leaf_bundles(size) {
-            let start = number * TILE_WIDTH;
-            for (index, entry) in (start..).zip(self.logs.entries(log, start..start + width)?) {
-                let leaf = entry.leaf;
-                let is_needed = period.contains(&index) || leaf.kind == LeafKind::KeyGrant;
+        for entry in self.logs.scan_entries(log, 0..size.0) {
+            let (index, Entry { leaf, .. }) = entry?;
+            let is_needed = period.contains(&index.0) || leaf.kind == LeafKind::KeyGrant;
 
-                if leaf.kind == LeafKind::Private
-                    && (is_needed || selector.is_backup_needed(leaf.time))
-                    && let Some((owner, backup)) = self.envelopes.kept_backup(&HeaderDigest(leaf.binding.0))?
-                    && owner == *log
-                {
-                    writer.add_listed_file(&LogPaths(*log).backup(LeafIndex(index)), &backup)?;
-                    selector.record_backup(leaf.time);
-                }
-                selector.awaits_backup |= is_needed;
+            if leaf.kind == LeafKind::Private
+                && (is_needed || selector.is_backup_needed(leaf.time))
+                && let Some((owner, backup)) = self.envelopes.kept_backup(&HeaderDigest(leaf.binding.0))?
+                && owner == *log
+            {
+                writer.add_listed_file(&LogPaths(*log).backup(index), &backup)?;
+                selector.record_backup(leaf.time);
             }
+            selector.awaits_backup |= is_needed;
         }
         Ok(())
     }

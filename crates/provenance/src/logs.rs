@@ -120,6 +120,11 @@ impl Logs {
         self.db.get_row(Cf::Head, Key::from_log(number).append_byte(HEAD_SIGNED))
     }
 
+    /// The size of that head, or 0 if there is none.
+    pub fn signed_size(&self, id: &LogId) -> Result<TreeSize> {
+        Ok(self.head(id)?.map_or_default(|stored| stored.head.size))
+    }
+
     /// Stores a verified head of a mirror before it is used. A head that is not larger than the last one is ignored.
     pub fn commit_head(&self, id: &LogId, head: &StoredHead) -> Result<()> {
         let _commit = self.db.lock_commit();
@@ -202,18 +207,19 @@ impl Logs {
     /// # Errors
     /// [`StoreError::UnknownLog`], [`StoreError::Gap`] for leaves that are being fetched again.
     pub fn entries(&self, id: &LogId, range: Range<u64>) -> Result<Vec<Entry>> {
-        let number = self.log_number(id)?;
-        let end = range.end.min(self.load_tree_size(number)?.0);
-        let mut entries = Vec::new();
-        let mut at = range.start;
-        while at < end {
-            let stop = end.min((at / BUNDLE_LEAVES + 1) * BUNDLE_LEAVES);
-            for (index, row) in (at..).zip(self.read_leaf_rows(number, at..stop)?) {
-                entries.push(self.load_entry_with_opening(number, LeafIndex(index), row)?);
+        let end = range.end.min(self.log_size(id)?.0);
+        self.entries_at(id, &Vec::from_iter((range.start..end).map(LeafIndex)))
+    }
+
+    /// Like [`Self::entries`] with each entry's index, but it reads one bundle at a time.
+    pub fn scan_entries(&self, id: &LogId, range: Range<u64>) -> impl Iterator<Item = Result<(LeafIndex, Entry)>> {
+        let end = range.end;
+        range.step_by(BUNDLE_LEAVES as usize).flat_map(move |first| {
+            match self.entries(id, first..end.min(first + BUNDLE_LEAVES)) {
+                Ok(entries) => (first..).map(LeafIndex).zip(entries).map(Ok).collect(),
+                Err(error) => vec![Err(error)],
             }
-            at = stop;
-        }
-        Ok(entries)
+        })
     }
 
     /// Entries at ascending indexes. Each stored bundle is read once.

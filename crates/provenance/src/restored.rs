@@ -179,7 +179,7 @@ impl Store {
     /// # Errors
     /// [`crate::StoreError::UnknownLog`].
     pub fn is_incomplete(&self, log: &LogId) -> Result<bool> {
-        let signed = self.logs.head(log)?.map_or(TreeSize(0), |head| head.head.size);
+        let signed = self.logs.signed_size(log)?;
         Ok(self.logs.log_size(log)? != signed && self.read_pending_head(self.logs.log_number(log)?)?.is_none())
     }
 

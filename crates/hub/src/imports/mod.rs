@@ -149,7 +149,7 @@ impl ImportService {
 
     /// Fails until the log accepts entries. Before that a publish is only queued, and the next call would not find its object.
     fn check_log_accepts_entries(&self) -> Result<(), ServiceError> {
-        if !self.publisher.log().writer.status().gate_open {
+        if !self.publisher.log().is_gate_open() {
             return Err(ServiceError::retryable_error("the log does not accept entries yet")
                 .with_hint("`cresset status` says why"));
         }

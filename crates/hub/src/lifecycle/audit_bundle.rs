@@ -17,7 +17,7 @@ use crate::sync::heartbeat::{HeartbeatError, HeartbeatWriter};
 /// If the leaf is not written. The statements then keep waiting.
 pub fn log_waiting_statements(lifecycle: &LifecycleService) -> Result<(), HeartbeatError> {
     let log = &lifecycle.log;
-    let can_write = log.writer.status().gate_open && !log.leaving.is_requested();
+    let can_write = log.is_gate_open() && !log.leaving.is_requested();
     if !can_write {
         return Ok(());
     }

@@ -58,7 +58,7 @@ pub async fn await_request_and_leave(lifecycle: Arc<LifecycleService>, mut job: 
 
 /// Index of the CLOSE leaf, once it is under a signed checkpoint.
 pub fn find_signed_close_leaf(lifecycle: &LifecycleService) -> Result<Option<LeafIndex>, StoreError> {
-    let size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
+    let size = lifecycle.log.size()?;
     let is_signed = lifecycle.store.logs.head(&lifecycle.log.id)?.is_some_and(|head| head.head.size == size);
     if !is_signed || !lifecycle.store.logs.is_closed(&lifecycle.log.id)? {
         return Ok(None);
@@ -88,7 +88,7 @@ fn destroy_received_and_close_log(
     }
 
     // Until the start-up check passes, nothing is signed, and this disk may lack the end of the log.
-    if !lifecycle.log.writer.status().gate_open {
+    if !lifecycle.log.is_gate_open() {
         return Err(LeavingError::GateClosed);
     }
 

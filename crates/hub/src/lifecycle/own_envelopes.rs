@@ -25,7 +25,6 @@ use crate::sync::envelopes::fetch_envelope;
 use crate::tables::Table;
 
 const LOOK_PERIOD: Duration = Duration::from_secs(3);
-const ENTRIES_PER_READ: u64 = 256;
 
 /// Stores where a recovery of the log begins, unless an unfinished attempt began earlier. Otherwise a retry or a
 /// restart would never look for the envelopes of the leaves that the first attempt fetched.
@@ -159,26 +158,18 @@ async fn recover_envelopes(
     let mut recovered = 0;
     let mut missing = Vec::new();
 
-    // Read the log a page at a time.
-    let mut position = leaves.start;
-    while position < leaves.end {
-        let entries = lifecycle.store.logs.entries(&log.id, position..leaves.end.min(position + ENTRIES_PER_READ))?;
-        if entries.is_empty() {
-            break;
-        }
+    for entry in lifecycle.store.logs.scan_entries(&log.id, leaves.start..leaves.end.min(log.size()?.0)) {
+        let (index, entry) = entry?;
 
-        for (index, entry) in (position..).map(LeafIndex).zip(&entries) {
-            // Only an entry with a readable header has an envelope to look for.
-            let Some(wire) = entry.header.as_deref() else { continue };
-            let Ok(header) = EnvelopeHeader::from_wire(wire, &log.consortium, &log.id) else { continue };
+        // Only an entry with a readable header has an envelope to look for.
+        let Some(wire) = entry.header.as_deref() else { continue };
+        let Ok(header) = EnvelopeHeader::from_wire(wire, &log.consortium, &log.id) else { continue };
 
-            if recover_envelope(lifecycle, index, entry.leaf, header).await? {
-                recovered += 1;
-            } else {
-                missing.push(index);
-            }
+        if recover_envelope(lifecycle, index, entry.leaf, header).await? {
+            recovered += 1;
+        } else {
+            missing.push(index);
         }
-        position += entries.len() as u64;
     }
     Ok((recovered, missing))
 }

@@ -179,7 +179,7 @@ async fn recover_log(lifecycle: &Arc<LifecycleService>) -> Result<(), PullError>
     let settled = block_in_place(|| lifecycle.store.settle_queue(&lifecycle.log.id))?;
     block_in_place(|| policy::reapply_policy_after_recovery(lifecycle.publisher.policy()))?;
 
-    let recovered_size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
+    let recovered_size = lifecycle.log.size()?;
     tracing::info!(from = initial_size.0, to = recovered_size.0, ?settled, "recovered this hub's log from peers");
 
     // Tell the auditors which leaves came back from peers, in all attempts, because their private records may be lost.
@@ -200,7 +200,7 @@ fn requeue_unsigned_leaves(lifecycle: &LifecycleService) -> Result<TreeSize, Sto
         tracing::info!(leaves = requeued, "requeued the unsigned leaves");
     }
 
-    let size = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
+    let size = lifecycle.log.size()?;
     erasures::rewind_cursors(&lifecycle.log, size)?;
     Ok(size)
 }
@@ -256,7 +256,7 @@ async fn fetch_missing_leaves(lifecycle: &Arc<LifecycleService>, peers: PeerHead
     let mut last_error = PullError::NobodyAhead;
     for (hub, head) in peers.heads {
         match fetch_leaves_from_peer(lifecycle, hub, &head).await {
-            Ok(()) if lifecycle.store.logs.log_size(&lifecycle.log.id)? >= stored_head_size(lifecycle) => break,
+            Ok(()) if lifecycle.log.size()? >= stored_head_size(lifecycle) => break,
             Ok(()) => {}
             Err(error) => last_error = error,
         }
@@ -323,7 +323,7 @@ async fn fetch_leaves_from_peer(
     head: &SignedCheckpoint,
 ) -> Result<(), PullError> {
     loop {
-        let from = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
+        let from = lifecycle.log.size()?;
         if from >= head.checkpoint.size {
             return Ok(());
         }
@@ -344,7 +344,7 @@ async fn fetch_leaves_from_peer(
         tokio::time::timeout(REQUEST_TIMEOUT, download).await.unwrap_or(Err(PullError::Slow(hub)))?;
 
         // Without this check, a peer that sends empty responses would be asked for ever.
-        if lifecycle.store.logs.log_size(&lifecycle.log.id)? == from {
+        if lifecycle.log.size()? == from {
             return Err(PullError::GaveNothing(hub));
         }
     }
@@ -372,11 +372,11 @@ fn verify_and_store_package(
 
 /// Size of the newest verified tree head, whether its leaves are here or not.
 fn stored_head_size(lifecycle: &LifecycleService) -> TreeSize {
-    lifecycle.store.logs.head(&lifecycle.log.id).ok().flatten().map_or(TreeSize(0), |head| head.head.size)
+    lifecycle.store.logs.signed_size(&lifecycle.log.id).unwrap_or_default()
 }
 
 fn update_log_recovery_status(lifecycle: &LifecycleService, trouble: Option<String>) {
-    let held = lifecycle.store.logs.log_size(&lifecycle.log.id).unwrap_or_default();
+    let held = lifecycle.log.size().unwrap_or_default();
     lifecycle.log.state.set_status(LogStatus::PullingBack { held, of: stored_head_size(lifecycle).max(held), trouble });
 }
 
@@ -425,7 +425,7 @@ pub(crate) async fn trust_once_log_is_complete(log: Arc<LocalLog>) {
     if load_horizon(log.data_dir.fence_dir()).is_none() {
         return;
     }
-    while !log.writer.status().gate_open {
+    while !log.is_gate_open() {
         tokio::time::sleep(LOOK_PERIOD).await;
     }
     if load_horizon(log.data_dir.fence_dir()).is_some_and(|horizon| horizon != NO_HORIZON) {

@@ -56,7 +56,7 @@ pub(crate) fn catch_up_for_release(lifecycle: &LifecycleService) -> Result<(), S
     publisher.object_locks().wait_for_running_publishes();
     publisher.check_may_publish()?;
     publisher.check_ready().map_err(ServiceError::retryable_error)?;
-    if !lifecycle.log.writer.status().gate_open || may_have_queued_version(lifecycle)? {
+    if !lifecycle.log.is_gate_open() || may_have_queued_version(lifecycle)? {
         return Err(ServiceError::retryable_error("the log does not accept entries at the moment"));
     }
 

@@ -37,7 +37,6 @@ use crate::quarantine::for_each_object;
 use crate::state::orders::UNCONFIRMED_RESTORE;
 use crate::text::format_utc_time;
 
-const ENTRIES_PER_READ: u64 = 1_024;
 const LOOK_PERIOD: Duration = Duration::from_millis(200);
 
 /// Which commitment openings of a log were recovered.
@@ -90,7 +89,7 @@ pub async fn recover_hub(
     block_in_place(|| rebuild::rebuild_catalog_from_own_logs(lifecycle))?;
 
     // What could not be recovered does not fail the recovery, but the operator has to know of it.
-    let leaves = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
+    let leaves = lifecycle.log.size()?.0;
     let mut warnings = describe_losses(lifecycle)?;
     warnings.extend(block_in_place(|| accept_listed_recovery_key(lifecycle, recovery_keys)));
 
@@ -159,7 +158,7 @@ fn describe_signing_delay(lifecycle: &LifecycleService) -> Option<String> {
 /// Waits until the log is back and may be signed, and reports each change of its status.
 async fn wait_for_log(lifecycle: &LifecycleService, report_progress: &impl Fn(&str)) {
     let mut last_message = String::new();
-    while !lifecycle.log.writer.status().gate_open {
+    while !lifecycle.log.is_gate_open() {
         let message = status::current_signing_status(&lifecycle.log).to_string();
         if message != last_message {
             report_progress(message.strip_prefix("closed: ").unwrap_or(&message));
@@ -403,18 +402,9 @@ fn for_each_leaf(
     lifecycle: &LifecycleService,
     mut visit: impl FnMut(LeafIndex, Leaf) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let mut index = 0;
-    let size = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0;
-
-    while index < size {
-        let entries = lifecycle.store.logs.entries(&lifecycle.log.id, index..(index + ENTRIES_PER_READ).min(size))?;
-        if entries.is_empty() {
-            break;
-        }
-        for entry in entries {
-            visit(LeafIndex(index), entry.leaf)?;
-            index += 1;
-        }
+    for entry in lifecycle.store.logs.scan_entries(&lifecycle.log.id, 0..lifecycle.log.size()?.0) {
+        let (index, entry) = entry?;
+        visit(index, entry.leaf)?;
     }
     Ok(())
 }

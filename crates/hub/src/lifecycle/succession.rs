@@ -153,8 +153,8 @@ fn find_listed_manifest(
 
 /// The largest signed tree that neither a connected peer nor fork evidence contradicts.
 async fn find_last_common_tree(lifecycle: &Arc<LifecycleService>) -> Result<(TreeSize, NodeHash), SuccessionError> {
-    let signed = lifecycle.store.logs.head(&lifecycle.log.id)?.map_or(TreeSize(0), |head| head.head.size);
-    let held = lifecycle.store.logs.log_size(&lifecycle.log.id)?;
+    let signed = lifecycle.store.logs.signed_size(&lifecycle.log.id)?;
+    let held = lifecycle.log.size()?;
     let mut size = lifecycle.store.logs.frozen_at(&lifecycle.log.id)?.unwrap_or(signed).min(signed).min(held);
 
     for peer in lifecycle.network.full_peers() {
@@ -196,7 +196,7 @@ pub enum SuccessionError {
 pub async fn run_republish_loop(lifecycle: Arc<LifecycleService>, job: Job<'_>) {
     let job = job.woken_by(&lifecycle.log.state.publishes_closed);
     job.run(Next::After(RETRY), || {
-        if !lifecycle.log.writer.status().gate_open {
+        if !lifecycle.log.is_gate_open() {
             return Ok(Next::After(GATE_PERIOD));
         }
         match republish_pending(&lifecycle)? {

@@ -14,30 +14,25 @@ use super::records::load_publish_share;
 use super::{LocalLog, openings, read_progress_mark, write_progress_mark};
 use crate::tables::Table;
 
-const ENTRIES_PER_READ: u64 = 1_024;
-
 /// Applies the leaves since the last call.
 pub fn apply_new_erasures(local: &LocalLog) -> Result<(), StoreError> {
-    let size = local.store.logs.log_size(&local.id)?;
     let mut at = read_progress_mark(local, Table::ErasurePositions)?;
-    while at < size.0 {
-        let entries = match local.store.logs.entries(&local.id, at..(at + ENTRIES_PER_READ).min(size.0)) {
-            Ok(entries) if !entries.is_empty() => entries,
-            // Stop at a gap; this resumes when peers have filled it.
-            Ok(_) | Err(StoreError::Gap { .. }) => break,
-            Err(error) => return Err(error),
-        };
 
-        at += entries.len() as u64;
-        for entry in entries {
-            // After a WITHDRAW, the owner's own copy stays until an ERASE names it.
-            if entry.leaf.kind == LeafKind::Withdraw {
-                erase_referenced_leaf_content(local, &entry, None)?;
-            } else if entry.leaf.kind == LeafKind::Erase
-                && let Some(extent) = read_erased_extent(local, &entry)
-            {
-                erase_referenced_leaf_content(local, &entry, Some(extent))?;
-            }
+    for entry in local.store.logs.scan_entries(&local.id, at..local.size()?.0) {
+        let (index, entry) = match entry {
+            // Stop at a gap; this resumes when peers have filled it.
+            Err(StoreError::Gap { .. }) => break,
+            entry => entry?,
+        };
+        at = index.0 + 1;
+
+        // After a WITHDRAW, the owner's own copy stays until an ERASE names it.
+        if entry.leaf.kind == LeafKind::Withdraw {
+            erase_referenced_leaf_content(local, &entry, None)?;
+        } else if entry.leaf.kind == LeafKind::Erase
+            && let Some(extent) = read_erased_extent(local, &entry)
+        {
+            erase_referenced_leaf_content(local, &entry, Some(extent))?;
         }
     }
     write_progress_mark(local, Table::ErasurePositions, at)

@@ -69,7 +69,7 @@ impl LocalLog {
     /// Whether a restore may have revived an account or lifted a quarantine. Only the log, once it is back from the
     /// peers, shows that a restored journal is current; if it is not, an operator must confirm.
     pub fn is_restore_unconfirmed(&self) -> bool {
-        let is_unchecked = !self.writer.status().gate_open && load_horizon(self.data_dir.fence_dir()).is_some();
+        let is_unchecked = !self.is_gate_open() && load_horizon(self.data_dir.fence_dir()).is_some();
         is_unchecked || self.membership.snapshot().is_restore_unconfirmed
     }
 

@@ -24,7 +24,7 @@ pub mod urgency;
 use std::sync::Arc;
 
 use cresset_network::transport::Clock;
-use cresset_protocol::ids::{ConsortiumId, HubId, LogId, UnixSeconds};
+use cresset_protocol::ids::{ConsortiumId, HubId, LogId, TreeSize, UnixSeconds};
 use cresset_protocol::log::checkpoint::Origin;
 use cresset_provenance::{AppendResponse, LogWriter, Store, StoreError};
 use parking_lot::Mutex;
@@ -92,6 +92,16 @@ impl LocalLog {
     /// The time for work that cannot be undone, such as deleting by age. It does not follow an unconfirmed jump ahead.
     pub fn confirmed_now(&self) -> UnixSeconds {
         self.confirmed_clock.now()
+    }
+
+    /// The number of stored leaves, signed or not.
+    pub(crate) fn size(&self) -> Result<TreeSize, StoreError> {
+        self.store.logs.log_size(&self.id)
+    }
+
+    /// Whether the start-up check has passed, so that the log may be signed.
+    pub(crate) fn is_gate_open(&self) -> bool {
+        self.writer.status().gate_open
     }
 
     /// The stored logs of all hubs.

@@ -128,7 +128,7 @@ pub(crate) fn from_stored_bytes(
 /// Collects the private openings and audit parts of the leaves since the last backup, as many as fit into one. Also
 /// returns whether leaves remain for another backup.
 fn collect_openings(local: &LocalLog) -> Result<(Backup, bool), StoreError> {
-    let size = local.store.logs.log_size(&local.id)?;
+    let size = local.size()?;
     let from = backed_up_size(local)?.min(size);
 
     let mut leaves = Vec::new();

@@ -136,7 +136,7 @@ impl MissedUpdateService {
         let publisher = &self.publisher;
 
         // After a restore, the log may have later versions and releases than the catalog.
-        if !publisher.log().writer.status().gate_open || !rebuild::is_complete(&self.lifecycle)? {
+        if !publisher.log().is_gate_open() || !rebuild::is_complete(&self.lifecycle)? {
             return Err(ServiceError::retryable_error("this hub is still comparing its log with the other hubs"));
         }
 

@@ -101,7 +101,7 @@ fn apply_and_journal(
     let write_guard = policy.decision_lock.write();
 
     // Its leaf comes at this index or later.
-    let index = Some(LeafIndex(policy.store.logs.log_size(&policy.log.id)?.0));
+    let index = Some(LeafIndex(policy.log.size()?.0));
     let change =
         LoggedPolicyChange { index, at, bundles: engine.bundles().to_vec(), engine: ENGINE_VERSION.to_owned() };
 
@@ -304,7 +304,7 @@ pub async fn keep_policy_current(policy: Arc<PolicyService>, network: NetworkHan
 
     loop {
         let roster_is_new = job.wait(Next::NoticeOrAfter(CHECK_PERIOD)).await == Wake::Notice;
-        let gate_is_open = policy.log.writer.status().gate_open;
+        let gate_is_open = policy.log.is_gate_open();
 
         // Also check when the log's write gate opens or closes: the start-up check may have recovered the log from peers.
         if roster_is_new || gate_is_open != gate_was_open || policy.fault().is_some() {
@@ -374,7 +374,7 @@ fn log_and_activate_policy(
     at: UnixSeconds,
 ) -> Result<(), PolicyError> {
     // The log must be open for signing, which it is not until the start-up check has passed.
-    if !policy.log.writer.status().gate_open {
+    if !policy.log.is_gate_open() {
         return Err(PolicyError::NotLogged);
     }
 

@@ -88,7 +88,7 @@ impl Publisher {
 
         // A cached index for each hub saves rereading its outbox. It is used only once the log is open for signing,
         // because until then recovery may cut the log and renumber the deliveries.
-        let is_numbering_stable = self.log.writer.status().gate_open;
+        let is_numbering_stable = self.log.is_gate_open();
 
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
             let deliveries = self.list_deliveries_with_cache(&mut indexes, hub.id, is_numbering_stable)?;

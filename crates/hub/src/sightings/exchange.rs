@@ -344,7 +344,7 @@ fn build_attribute_routes(
 /// Withdraws this hub's batches that have a deleted one of the `due` sightings, and makes their other sightings due again.
 fn withdraw_batches_of_deleted_sightings(service: &SightingService, due: &[SightingName]) -> Result<(), ServiceError> {
     // A batch that waits for its signature is not in the catalog yet.
-    if !service.log.writer.status().gate_open || service.log.writer.signing_fault().is_some() {
+    if !service.log.is_gate_open() || service.log.writer.signing_fault().is_some() {
         return Ok(());
     }
 

@@ -128,7 +128,7 @@ impl SiteDeclarationService {
     fn check_ready_to_publish(&self) -> Result<(), ServiceError> {
         let log = self.publisher.log();
         // After a restore, the peers may still have a later version than this hub.
-        if !log.writer.status().gate_open {
+        if !log.is_gate_open() {
             return Err(ServiceError::retryable_error("this hub is still comparing its log with the other hubs"));
         }
         self.publisher.first_contact().require_confirmed_roster(log.now())?;

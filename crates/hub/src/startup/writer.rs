@@ -94,7 +94,7 @@ pub(super) fn start_or_request_recovery(
         return Ok(());
     }
 
-    let is_new = lifecycle.store.logs.log_size(&lifecycle.log.id)?.0 == 0;
+    let is_new = lifecycle.log.size()?.0 == 0;
     if is_new && let Some(previous) = previous_generation {
         close_previous_generation(lifecycle, previous)?;
     }

@@ -58,7 +58,7 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>, job: Job<'_>) {
 
         // Send nothing while deliveries are stopped, or before the start-up check (the gate) has found our log up
         // to date. A restored disk may still queue what was withdrawn since.
-        if !sync.log.may_deliver() || !sync.log.writer.status().gate_open {
+        if !sync.log.may_deliver() || !sync.log.is_gate_open() {
             continue;
         }
 
@@ -152,7 +152,7 @@ pub(super) fn load_due_deliveries(
 /// Finds the leaves of `queued` that are flagged as urgent.
 fn find_urgent_leaves(sync: &Replicator, queued: &[(QueueNumber, Queued)]) -> Result<BTreeSet<LeafIndex>, StoreError> {
     // Urgency may be misread for entries of an earlier log generation, which affects only the delivery order.
-    let size = sync.store.logs.log_size(&sync.log.id)?;
+    let size = sync.log.size()?;
     let indexes = queued.iter().filter_map(|(_, delivery)| delivery.index).filter(|index| index.0 < size.0);
     let indexes = Vec::from_iter(indexes.collect::<BTreeSet<_>>());
     let entries = indexes.iter().zip(sync.store.logs.entries_at(&sync.log.id, &indexes).unwrap_or_default());
@@ -165,7 +165,7 @@ async fn attempt_delivery(sync: &Replicator, number: QueueNumber, queued: Queued
     let snapshot = sync.membership.snapshot();
 
     // Check again: a round can begin long after the task was woken.
-    if !sync.log.may_deliver() || !snapshot.may_receive(&to) || !sync.log.writer.status().gate_open {
+    if !sync.log.may_deliver() || !snapshot.may_receive(&to) || !sync.log.is_gate_open() {
         return None;
     }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use cresset_crypto::Verifier;
 use cresset_network::{RequestError, RequestRejection};
-use cresset_protocol::ids::{HubId, TreeSize};
+use cresset_protocol::ids::HubId;
 use cresset_protocol::log::checkpoint::SignedCheckpoint;
 use cresset_protocol::log::key_period::LogKeyPeriod;
 use cresset_protocol::log::writer::{Head, PeerHeadReport};
@@ -36,9 +36,9 @@ pub async fn poll_peers_about_own_log(sync: Arc<Replicator>, job: Job<'_>) {
     // Once a peer subscribes to this process, another node cannot be holding all sessions.
     let mut heard = false;
     loop {
-        let period = if sync.log.writer.status().gate_open { WATCH_PERIOD } else { ROUND_PERIOD };
+        let period = if sync.log.is_gate_open() { WATCH_PERIOD } else { ROUND_PERIOD };
         job.wait(Next::NoticeOrAfter(period)).await;
-        let is_open = sync.log.writer.status().gate_open;
+        let is_open = sync.log.is_gate_open();
         heard |= sync.network.full_peers().iter().any(|peer| sync.network.listens(peer));
         // The start-up check may have passed before the first peer connected.
         if !(is_open && heard) && is_other_node_connected(&sync).await {
@@ -157,7 +157,7 @@ pub(crate) fn compare_and_report_peer_head(sync: &Replicator, from: HubId, head:
 /// Compares a peer's tree head with the local log. Only signed leaves can be contradicted, since later ones were never released.
 fn check_peer_head_for_contradiction(sync: &Replicator, head: &SignedCheckpoint) -> Result<PeerHeadReport, StoreError> {
     let peer_head = Head { size: head.checkpoint.size, root: head.checkpoint.root };
-    let signed = sync.store.logs.head(&sync.log.id)?.map_or(TreeSize(0), |signed| signed.head.size);
+    let signed = sync.store.logs.signed_size(&sync.log.id)?;
     let tree = sync.store.logs.tree(&sync.log.id)?;
     let comparable = peer_head.size < signed && peer_head.size <= tree.size();
     let agrees = !comparable || tree.frontier_at(peer_head.size)?.root() == peer_head.root;

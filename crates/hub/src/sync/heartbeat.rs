@@ -59,7 +59,7 @@ struct LoggedHeads {
 impl LoggedHeads {
     /// Reads what the HEADS leaves in the next page of the log say, and returns whether there are more pages.
     fn ingest_next_heads_page(&mut self, sync: &Replicator) -> Result<bool, StoreError> {
-        let size = sync.store.logs.log_size(&sync.log.id)?;
+        let size = sync.log.size()?;
 
         // The leaves read so far must still begin the local log.
         let read = self.frontier.size();
@@ -145,7 +145,7 @@ impl HeartbeatWriter {
 
     /// Whether the log has passed its start-up check, and the hub is not leaving.
     fn may_write(&self) -> bool {
-        !self.sync.log.leaving.is_requested() && self.sync.log.writer.status().gate_open
+        !self.sync.log.leaving.is_requested() && self.sync.log.is_gate_open()
     }
 
     /// Writes the due leaves in cancellable steps, because after an import either kind of leaf can take minutes of reading.

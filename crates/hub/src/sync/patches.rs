@@ -393,7 +393,7 @@ pub(crate) async fn serve_whole_views(publisher: Arc<Publisher>) {
 impl ViewHandler for Publisher {
     fn whole_view(&self, hub: HubId, request: &ViewRequest) -> Result<Vec<u8>, RequestRejection> {
         // A restored disk may hold objects that were withdrawn since.
-        let may_send = self.log().writer.status().gate_open && self.log().may_deliver();
+        let may_send = self.log().is_gate_open() && self.log().may_deliver();
         if is_log_owner(self.log(), self.me(), &request.log) && !may_send {
             return Err(RequestRejection::Busy);
         }

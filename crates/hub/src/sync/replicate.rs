@@ -337,7 +337,7 @@ impl ReplicationTask {
         let arrived = self.response_sender.clone();
         cresset_tasks::spawn(async move {
             // The start-up check needs a response from the peer. A connection alone says nothing about our log.
-            if !sync.log.writer.status().gate_open {
+            if !sync.log.is_gate_open() {
                 sync.log.state.heads_wanted.notify_one();
             }
             match heads::find_differing_peer_heads(&sync, hub).await {

@@ -135,7 +135,7 @@ fn read_envelope_range(
 
     // Serve none of this hub's envelopes while releases are stopped, or before the start-up check has passed: a
     // restored disk may hold objects that were withdrawn since.
-    let is_held = !sync.log.writer.status().gate_open || !sync.log.may_deliver();
+    let is_held = !sync.log.is_gate_open() || !sync.log.may_deliver();
     if is_log_owner(&sync.log, sync.me, &log) && is_held {
         return Err(RequestRejection::Busy);
     }

@@ -212,7 +212,7 @@ impl Withdrawals {
             LogOutcome::Signed => true,
             LogOutcome::Stored => false,
             // The earlier leaves count as signed if the log can sign.
-            LogOutcome::NothingNew => self.log.writer.status().gate_open && self.log.writer.signing_fault().is_none(),
+            LogOutcome::NothingNew => self.log.is_gate_open() && self.log.writer.signing_fault().is_none(),
         };
         Ok(outcome)
     }
@@ -379,7 +379,7 @@ impl Withdrawals {
         at: UnixSeconds,
         rule: DestructionRule,
     ) -> Result<(), StoreError> {
-        let log_size = self.store.logs.log_size(&self.log.id)?.0;
+        let log_size = self.log.size()?.0;
         let needs_person = rule == DestructionRule::AfterConfirmation;
 
         let mut withdrawn = Vec::new();

@@ -33,7 +33,7 @@ impl Withdrawals {
         self.cascading.notify_one();
 
         // While the log is closed nothing can be logged, so the work is done only if no copy waits.
-        if !self.log.writer.status().gate_open {
+        if !self.log.is_gate_open() {
             return Ok(Table::RebuiltCopies.open(&self.store).is_empty()?);
         }
 
@@ -68,7 +68,7 @@ impl Withdrawals {
             let _following = self.following.lock();
             self.rewind_scan_to(&self.log.id, first)?;
         }
-        let size = self.store.logs.log_size(&self.log.id)?;
+        let size = self.log.size()?;
         while self.apply_withdrawals_from_logs(intake)? {}
         Ok(load_scan_position(&self.store, &self.log.id)? >= size.0)
     }

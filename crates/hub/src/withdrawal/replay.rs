@@ -186,8 +186,7 @@ impl Withdrawals {
 
     pub(super) fn has_scanned_own_log(&self) -> Result<bool, StoreError> {
         let log = &self.log.id;
-        Ok(self.log.writer.status().gate_open
-            && load_scan_position(&self.store, log)? >= self.store.logs.log_size(log)?.0)
+        Ok(self.log.is_gate_open() && load_scan_position(&self.store, log)? >= self.store.logs.log_size(log)?.0)
     }
 
     /// Appends any of a request's leaves that are missing from the recovered log, and adds it to the withdrawal register.

@@ -129,7 +129,7 @@ enum NewKeys {
 
 pub(super) fn log_key_changes(lifecycle: &LifecycleService, snapshot: &MembershipSnapshot) -> Result<(), RenewalError> {
     // Nothing is signed until the start-up check passes.
-    if !lifecycle.log.writer.status().gate_open {
+    if !lifecycle.log.is_gate_open() {
         return Ok(());
     }
 

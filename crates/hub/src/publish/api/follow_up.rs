@@ -46,7 +46,7 @@ impl Publisher {
         suppressed::screen_and_schedule_withdrawals(self, std::slice::from_mut(&mut planned), None)?;
 
         let floor = planned.parsed.object.marking.clone();
-        let awaits_signing = !self.log.writer.status().gate_open;
+        let awaits_signing = !self.log.is_gate_open();
         let submission = Submission { awaits_signing, ..Submission::immediate(parameters, author) };
         let mut response = submit_plans(self, &document.into(), vec![planned], submission, Some(&floor))?;
         response.objects.pop().ok_or_else(|| ServiceError::internal("an object has no outcome"))

@@ -238,7 +238,7 @@ pub(in crate::publish) fn publish_document(
 
     // The log of a restored hub may still grow, so wait before planning.
     let deadline = Instant::now() + service.signing_wait;
-    while !service.log.writer.status().gate_open && Instant::now() < deadline {
+    while !service.log.is_gate_open() && Instant::now() < deadline {
         std::thread::sleep(SIGNING_POLL);
     }
 
@@ -321,7 +321,7 @@ pub(in crate::publish) fn build_submission<'a>(
 
     Ok(Submission {
         held_until: (window_s > 0).then(|| UnixSeconds(service.log.now().0 + window_s)),
-        awaits_signing: !service.log.writer.status().gate_open,
+        awaits_signing: !service.log.is_gate_open(),
         ..Submission::immediate(parameters, user)
     })
 }

@@ -188,7 +188,7 @@ pub fn release_due(service: &Publisher) -> Result<Option<UnixSeconds>, ServiceEr
     let mut due = Vec::new();
     let mut late = Vec::new();
     let reached = Vec::from_iter(timed.into_iter().filter(|(_, time)| *time <= now).map(|(number, _)| number));
-    if !reached.is_empty() && !service.log.writer.status().gate_open {
+    if !reached.is_empty() && !service.log.is_gate_open() {
         return Ok(Some(UnixSeconds(now.0 + 1)));
     }
 
@@ -359,7 +359,7 @@ fn decide_document(
         }
 
         let submission = Submission {
-            awaits_signing: !service.log.writer.status().gate_open,
+            awaits_signing: !service.log.is_gate_open(),
             ..Submission::immediate(&parameters, waiting.publisher)
         };
         let mut decision = decide(service, planned, submission)?;

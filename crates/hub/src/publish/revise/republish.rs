@@ -310,7 +310,7 @@ fn update_markings_if_outdated(
         return Ok(None);
     }
 
-    let size = service.store.logs.log_size(&service.log.id)?.0;
+    let size = service.log.size()?.0;
     let marked = republish_if_changed(service, &document, &cause)?;
     let mut progress = related.progress.lock();
     progress.marked_at.insert(document, size);
