@@ -207,10 +207,7 @@ fn decode_heads_of_hub(entry: &Entry, own_log: &LogId, hub: &HubEntry) -> Vec<Lo
 }
 
 fn load_stored_size(store: &Store, log: &LogId) -> Result<TreeSize, StoreError> {
-    match store.logs.log_size(log) {
-        Err(StoreError::UnknownLog { .. }) => Ok(TreeSize(0)),
-        size => size,
-    }
+    store.logs.log_size(log).or_else(StoreError::empty_if_unknown_log)
 }
 
 pub(crate) struct QuarantineFilter {

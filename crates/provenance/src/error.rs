@@ -219,6 +219,16 @@ impl StoreError {
         }
     }
 
+    /// For `or_else`, where an object or document that [cannot be read](Self::is_of_one_payload) counts as absent.
+    pub fn none_if_unreadable<T>(self) -> Result<Option<T>> {
+        if self.is_of_one_payload() { Ok(None) } else { Err(self) }
+    }
+
+    /// For `or_else`, where a log that is not mirrored here counts as empty.
+    pub fn empty_if_unknown_log<T: Default>(self) -> Result<T> {
+        if matches!(self, Self::UnknownLog { .. }) { Ok(T::default()) } else { Err(self) }
+    }
+
     /// Recovers the store error from a [`std::io`] error returned by one of the store's readers or writers.
     pub fn of_stream(error: std::io::Error) -> Self {
         error.downcast().unwrap_or_else(|source| Self::Io { path: "a stream".into(), source })
@@ -235,11 +245,7 @@ impl StoreError {
 
 /// Turns an error that affects only one payload, such as its erasure, into `None`.
 pub(crate) fn none_if_payload_unreadable<T>(result: Result<T>) -> Result<Option<T>> {
-    match result {
-        Ok(value) => Ok(Some(value)),
-        Err(error) if error.is_of_one_payload() => Ok(None),
-        Err(error) => Err(error),
-    }
+    result.map(Some).or_else(StoreError::none_if_unreadable)
 }
 
 /// Result of a store operation.

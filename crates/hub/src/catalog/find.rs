@@ -402,8 +402,7 @@ impl Catalog {
     ) -> Result<Option<PartialView>, StoreError> {
         match self.open_matching_elements(record, any_of) {
             Ok(None) => Ok(self.open_if_readable(&record.object)?.map(|view| PartialView { view, positions: None })),
-            Err(error) if error.is_of_one_payload() => Ok(None),
-            result => result,
+            result => result.or_else(StoreError::none_if_unreadable),
         }
     }
 
@@ -416,7 +415,7 @@ impl Catalog {
             positions.extend(0..BEGINNING_UNITS);
             Ok(self.open_chunks_containing(record, &positions)?.map(|(view, _)| view))
         };
-        open().or_else(|error: StoreError| if error.is_of_one_payload() { Ok(None) } else { Err(error) })
+        open().or_else(StoreError::none_if_unreadable)
     }
 
     /// `None` if the whole version has to be opened.

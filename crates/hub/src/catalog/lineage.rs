@@ -77,10 +77,10 @@ impl Catalog {
         // A parent is a leaf of some log. Leaves that are not mirrored here are skipped.
         let mut inputs = BTreeSet::new();
         for parent in parents.unwrap_or_default() {
-            match self.store.logs.index_of(&parent.log, &parent.leaf) {
-                Ok(Some(index)) => inputs.extend(find_version_at_leaf(&self.store, &parent.log, index)?),
-                Ok(None) | Err(StoreError::UnknownLog { .. }) => {}
-                Err(error) => return Err(error),
+            let index =
+                self.store.logs.index_of(&parent.log, &parent.leaf).or_else(StoreError::empty_if_unknown_log)?;
+            if let Some(index) = index {
+                inputs.extend(find_version_at_leaf(&self.store, &parent.log, index)?);
             }
         }
 

@@ -135,8 +135,7 @@ impl Catalog {
     pub fn open_if_readable(&self, object: &ObjectRef) -> Result<Option<VerifiedView>, StoreError> {
         match self.open(object) {
             Ok(view) => Ok(view),
-            Err(StoredViewError::Store(error)) if error.is_of_one_payload() => Ok(None),
-            Err(StoredViewError::Store(error)) => Err(error),
+            Err(StoredViewError::Store(error)) => error.none_if_unreadable(),
             Err(error) => {
                 tracing::error!(object = %object.uuid.hyphenated(), %error, "skipping a stored object that fails verification");
                 Ok(None)

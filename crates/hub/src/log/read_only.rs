@@ -31,10 +31,7 @@ impl<'a> ReadOnlyLogs<'a> {
 
     /// The newest signed tree head. `None` also if nothing of the log has arrived yet.
     pub fn head(self, log: &LogId) -> Result<Option<StoredHead>, StoreError> {
-        match self.0.logs.head(log) {
-            Err(StoreError::UnknownLog { .. }) => Ok(None),
-            head => head,
-        }
+        self.0.logs.head(log).or_else(StoreError::empty_if_unknown_log)
     }
 
     /// The Merkle tree.

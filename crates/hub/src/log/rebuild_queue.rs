@@ -46,12 +46,9 @@ pub(crate) fn enqueue_own_logs_once(local: &LocalLog) -> Result<(), StoreError> 
     }
 
     for log in list_own_log_ids(local) {
-        match local.store.logs.log_size(&log) {
-            Ok(size) => enqueue_own_leaves(local, &log, 0..size.0)?,
-            // A hub that was recovered without a backup may lack an earlier generation.
-            Err(StoreError::UnknownLog { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        // A hub that was recovered without a backup may lack an earlier generation.
+        let size = local.store.logs.log_size(&log).or_else(StoreError::empty_if_unknown_log)?;
+        enqueue_own_leaves(local, &log, 0..size.0)?;
     }
     Table::OwnLogsQueued.open(&local.store).set("", &[1])
 }

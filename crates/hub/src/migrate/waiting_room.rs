@@ -74,11 +74,8 @@ pub(super) fn move_holds(publisher: &Publisher) -> Result<Vec<u8>, StoreError> {
     let moved = BTreeSet::from_iter(publisher.review().list_unsent()?.iter().filter_map(|(_, entry)| entry.former_id));
 
     for (number, held) in holds {
-        let packed = match store.queues.document(Queue::Hold, number) {
-            // Its key was destroyed when it was released or cancelled.
-            Err(error) if error.is_of_one_payload() => None,
-            packed => packed?,
-        };
+        // Its key was destroyed if it was released or cancelled.
+        let packed = store.queues.document(Queue::Hold, number).or_else(StoreError::none_if_unreadable)?;
 
         match packed.as_ref().and_then(|packed| convert_hold(publisher, number, &held, packed)) {
             Some(_) if moved.contains(&number.0) => {}
@@ -201,10 +198,7 @@ pub(super) fn move_submissions(publisher: &Publisher) -> Result<Vec<u8>, StoreEr
 
     for (number, entry) in entries {
         let Some(entry) = entry.strip_prefix(PREFIX) else { continue };
-        let document = match queues.document(Queue::Contribution, number) {
-            Err(error) if error.is_of_one_payload() => None,
-            document => document?,
-        };
+        let document = queues.document(Queue::Contribution, number).or_else(StoreError::none_if_unreadable)?;
 
         if let Some((submission, document)) = minicbor::decode(entry).ok().zip(document) {
             let Submission { media_type, object, version, title, organisation, account, since } = submission;

@@ -93,10 +93,7 @@ impl ReviewQueue {
 
     /// The unfiltered document of an entry. `None` if it has none, or its key is destroyed.
     pub fn load_document(&self, number: QueueNumber) -> Result<Option<Zeroizing<Vec<u8>>>, StoreError> {
-        match self.store.queues.document(Queue::Review, number) {
-            Err(error) if error.is_of_one_payload() => Ok(None),
-            document => document,
-        }
+        self.store.queues.document(Queue::Review, number).or_else(StoreError::none_if_unreadable)
     }
 
     /// The entries that leave by themselves, each with its earliest time.

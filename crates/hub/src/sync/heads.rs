@@ -44,11 +44,8 @@ pub(super) fn load_checkpoints(sync: &Replicator, wanted: &[WantedNote]) -> Resu
             Some(size) => sync.store.logs.checkpoint(log, *size),
             None => sync.store.logs.head(log),
         };
-        match stored {
-            Ok(stored) => notes.extend(stored.map(|stored| Head { log: *log, note: stored.note })),
-            Err(StoreError::UnknownLog { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        let stored = stored.or_else(StoreError::empty_if_unknown_log)?;
+        notes.extend(stored.map(|stored| Head { log: *log, note: stored.note }));
     }
     Ok(notes)
 }

@@ -323,11 +323,12 @@ impl ReplicationTask {
                 heard: self.sync.log.now(),
                 confirmed_by: Some(index.0),
             };
-            match self.sync.store.logs.put_observation(&hub.id, &head.log, &observation) {
-                // The hub may witness a log that is not mirrored here yet.
-                Ok(()) | Err(StoreError::UnknownLog { .. }) => {}
-                Err(error) => return Err(error),
-            }
+            // The hub may witness a log that is not mirrored here yet.
+            self.sync
+                .store
+                .logs
+                .put_observation(&hub.id, &head.log, &observation)
+                .or_else(StoreError::empty_if_unknown_log)?;
         }
         Ok(())
     }

@@ -305,11 +305,8 @@ impl Withdrawals {
     }
 
     fn find_version_of_view(&self, log: &LogId, index: LeafIndex) -> Result<Option<ViewedVersion>, StoreError> {
-        let opening = match self.store.logs.opening(log, index) {
-            Ok(Some(opening)) => opening,
-            Ok(None) | Err(StoreError::UnknownLog { .. }) => return Ok(None),
-            Err(error) => return Err(error),
-        };
+        let opening = self.store.logs.opening(log, index).or_else(StoreError::empty_if_unknown_log)?;
+        let Some(opening) = opening else { return Ok(None) };
         let Ok(share) = PublishShare::from_bytes(&opening.share) else { return Ok(None) };
 
         let snapshot = self.log.membership.snapshot();

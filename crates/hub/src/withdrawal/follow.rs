@@ -298,13 +298,14 @@ impl Withdrawals {
         class: Class,
     ) -> Result<Option<WithdrawnLeaf>, StoreError> {
         for log in origin.logs.iter().rev().map(|log| log.id) {
-            match self.store.logs.index_of(&log, &NodeHash(leaf.binding.0)) {
-                // Only PUBLISH leaves can be withdrawn: a key grant is shared by all objects of its audience.
-                Ok(Some(index)) if self.store.logs.entry(&log, index)?.leaf.kind == LeafKind::Publish => {
-                    return Ok(Some((log, index, class)));
-                }
-                Ok(_) | Err(StoreError::UnknownLog { .. }) => {}
-                Err(error) => return Err(error),
+            let index =
+                self.store.logs.index_of(&log, &NodeHash(leaf.binding.0)).or_else(StoreError::empty_if_unknown_log)?;
+
+            // Only PUBLISH leaves can be withdrawn: a key grant is shared by all objects of its audience.
+            if let Some(index) = index
+                && self.store.logs.entry(&log, index)?.leaf.kind == LeafKind::Publish
+            {
+                return Ok(Some((log, index, class)));
             }
         }
         Ok(None)
@@ -412,10 +413,9 @@ fn resolve_private_withdrawal_targets<'l>(
     if !unopened.is_empty() {
         unopened.sort_unstable();
         for generation in generations {
-            match find_targets_by_binding(store, generation, &unopened) {
-                Err(StoreError::UnknownLog { .. }) => {}
-                targets => found.extend(targets?),
-            }
+            found.extend(
+                find_targets_by_binding(store, generation, &unopened).or_else(StoreError::empty_if_unknown_log)?,
+            );
         }
     }
     Ok(found)

@@ -185,12 +185,9 @@ impl Withdrawals {
         input: &PendingInput,
     ) -> Result<Option<LineageSource>, ServiceError> {
         let log = input.leaf.log;
-        let index = match self.store.logs.index_of(&log, &input.leaf.leaf) {
-            Ok(Some(index)) => index,
-            // The input's leaf is not replicated yet.
-            Ok(None) | Err(StoreError::UnknownLog { .. }) => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
+        let index = self.store.logs.index_of(&log, &input.leaf.leaf).or_else(StoreError::empty_if_unknown_log)?;
+        // The input's leaf may not be replicated yet.
+        let Some(index) = index else { return Ok(None) };
 
         let source = self.find_source_at_leaf(&log, index)?;
         if source.is_none()

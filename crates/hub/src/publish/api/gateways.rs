@@ -88,10 +88,8 @@ impl DraftBase<'_> {
     /// Its top-level units and at least the elements that have any of the terms. `None` unless it is live, complete and stored in
     /// chunks.
     pub fn open_part(&self, terms: &[SearchTerm]) -> Result<Option<VerifiedView>, StoreError> {
-        let chunked = match self.publisher.store.objects.chunked(&self.record.object) {
-            Err(error) if error.is_of_one_payload() => None,
-            chunked => chunked?,
-        };
+        let chunked =
+            self.publisher.store.objects.chunked(&self.record.object).or_else(StoreError::none_if_unreadable)?;
         if !self.is_live || !chunked.is_some_and(|chunked| chunked.is_full()) {
             return Ok(None);
         }

@@ -201,10 +201,7 @@ pub(crate) fn load_parents(service: &Publisher, record: &ObjectRecord) -> Result
         let Some(origin) = snapshot.roster.hub_by_log(&parent.log).map(|hub| hub.id) else { continue };
 
         // Look up the position and the version of a leaf, if this hub has mirrored it.
-        let index = match store.logs.index_of(&parent.log, &parent.leaf) {
-            Err(StoreError::UnknownLog { .. }) => None,
-            index => index?,
-        };
+        let index = store.logs.index_of(&parent.log, &parent.leaf).or_else(StoreError::empty_if_unknown_log)?;
 
         let version = match index {
             Some(index) => find_version_at_leaf(store, &parent.log, index)?,
