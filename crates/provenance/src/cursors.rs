@@ -86,7 +86,7 @@ impl Cursors {
             .collect()
     }
 
-    /// Sets cursors, and removes those without a value, in one synced batch.
+    /// Sets cursors, and removes those without a value, in one synced batch. Without changes, it writes nothing.
     pub fn change_cursors(&self, changes: impl IntoIterator<Item = Change>) -> Result<()> {
         self.commit_changes(changes, |batch| batch.commit())
     }
@@ -101,8 +101,12 @@ impl Cursors {
         changes: impl IntoIterator<Item = Change>,
         commit: fn(Batch<'_>) -> Result<()>,
     ) -> Result<()> {
-        let mut batch = self.db.new_batch();
         let changes = Vec::from_iter(changes);
+        if changes.is_empty() {
+            return Ok(());
+        }
+
+        let mut batch = self.db.new_batch();
         self.put_changes(&mut batch, &changes)?;
         commit(batch)?;
         self.notify_observer(&changes);

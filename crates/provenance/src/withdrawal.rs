@@ -25,19 +25,22 @@ pub struct WithdrawalBatch {
 }
 
 impl WithdrawalBatch {
-    pub const fn is_empty(&self) -> bool {
+    const fn is_empty(&self) -> bool {
         self.standings.is_empty() && self.erased.is_empty() && self.cursors.is_empty() && self.statements.is_empty()
     }
 }
 
 impl Store {
-    /// Destroys the data keys of the erased objects, then writes everything else in one batch.
+    /// Destroys the data keys of the erased objects, then writes everything else in one batch, unless there is nothing.
     ///
     /// # Errors
     /// An I/O or database error; the call can be repeated.
     pub fn update(&self, update: WithdrawalBatch) -> Result<()> {
-        let commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        if update.is_empty() {
+            return Ok(());
+        }
+
+        let (commit, mut batch) = self.db.begin_commit();
         for (object, status) in update.standings {
             if let Some((key, record)) = self.catalog.read_stored_record(&object)? {
                 put_status(&mut batch, &key, record, status)?;

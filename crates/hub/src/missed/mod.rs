@@ -280,10 +280,7 @@ fn sync_hub_update_queue(store: &Store, hub: &HubId, updates: &[OwedUpdate]) -> 
         }
     }
 
-    if !changes.is_empty() {
-        tables::commit(store, changes)?;
-    }
-    Ok(())
+    tables::commit(store, changes)
 }
 
 /// Takes objects out of a hub's queue, and notes those that it still lacks.

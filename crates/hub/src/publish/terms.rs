@@ -350,7 +350,7 @@ pub(super) fn remember_rejected_limits(service: &Publisher, entries: &[Numbered]
         }
     }
 
-    if rows.is_empty() { Ok(()) } else { tables::commit(&service.store, rows) }
+    tables::commit(&service.store, rows)
 }
 
 impl Publisher {

@@ -228,14 +228,10 @@ impl Serving {
         }
 
         batch.cursors.extend(journal(facts)?);
-        if !batch.is_empty() {
-            self.store.update(batch)?;
-        }
+        self.store.update(batch)?;
 
         // Only a copy that is stored as dropped stays so when it is destroyed.
-        if !rejected.is_empty() {
-            self.store.update(WithdrawalBatch { erased: rejected, ..WithdrawalBatch::default() })?;
-        }
+        self.store.update(WithdrawalBatch { erased: rejected, ..WithdrawalBatch::default() })?;
         match decided_case {
             Some(number) => self.store.queues.remove(Queue::Review, &[number]),
             None => self.remove_review_cases(&reviewed),

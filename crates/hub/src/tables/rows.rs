@@ -184,8 +184,7 @@ impl<S: Deref<Target = Store> + Clone> TableRows<S> {
 
     /// Deletes rows atomically. Without names, it writes nothing.
     pub fn commit_removals(&self, names: impl IntoIterator<Item = impl Display>) -> Result<()> {
-        let removals = Vec::from_iter(names.into_iter().map(|name| (self.key(&name), None)));
-        if removals.is_empty() { Ok(()) } else { commit(&self.store, removals) }
+        commit(&self.store, names.into_iter().map(|name| (self.key(&name), None)))
     }
 
     /// Applies the changes atomically. They have names, not keys.

@@ -189,9 +189,7 @@ impl Withdrawals {
         envelopes.extend(own_envelopes);
 
         self.store.envelopes.erase_envelopes(&envelopes)?;
-        if !update.is_empty() {
-            self.store.update(update)?;
-        }
+        self.store.update(update)?;
         Ok(outcomes)
     }
 

@@ -360,7 +360,7 @@ impl Withdrawals {
             self.rewind_scan_to(&log, index)?;
         }
 
-        if rows.is_empty() { Ok(()) } else { tables::commit(&self.store, rows) }
+        tables::commit(&self.store, rows)
     }
 }
 

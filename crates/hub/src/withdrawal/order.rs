@@ -247,7 +247,7 @@ impl Withdrawals {
                 );
             }
         }
-        if rows.is_empty() { Ok(()) } else { tables::commit(&self.store, rows) }
+        tables::commit(&self.store, rows)
     }
 
     /// Carries out a withdrawal: announces it in our log, which tells the other hubs, and then stops serving our

@@ -345,7 +345,7 @@ pub(super) fn record_unconfirmed_withdrawals(
             }
         }
     }
-    if rows.is_empty() { Ok(()) } else { tables::commit(&service.store, rows) }
+    tables::commit(&service.store, rows)
 }
 
 impl UnconfirmedWithdrawal {
