@@ -195,19 +195,9 @@ impl Envelopes {
         Ok(self.status(header)?.is_some_and(|status| status.holding == EnvelopeRetention::Erased))
     }
 
-    /// Erases an envelope, even one not yet received. It is never fetched, stored or served again.
-    pub fn erase_envelope(&self, header: &HeaderDigest) -> Result<()> {
-        let (_commit, mut batch) = self.db.begin_commit();
-        self.stage_envelope_erasure(&mut batch, header)?;
-        batch.commit()?;
-        self.db.compact(Cf::Envelope, header.as_bytes());
-        Ok(())
-    }
-
-    /// Erases several envelopes in one write, skipping those that are already erased.
+    /// Erases envelopes in one write, even those not yet received. They are never fetched, stored or served again.
     pub fn erase_envelopes(&self, headers: &[HeaderDigest]) -> Result<()> {
-        let commit = self.db.lock_commit();
-        let mut batch = self.db.new_batch();
+        let (commit, mut batch) = self.db.begin_commit();
         let mut to_compact = Vec::<&HeaderDigest>::new();
         let mut is_changed = false;
         for header in headers {

@@ -84,7 +84,7 @@ async fn envelopes_overtake_a_batch_that_is_being_opened_and_the_batch_sees_what
 
     assert_eq!(receive_envelope(ingest, published(ingest, 4, "Alert")).unwrap(), IngestOutcome::Admitted);
     assert_eq!(receive_envelope(ingest, duplicate).unwrap(), IngestOutcome::Admitted);
-    ingest.store.envelopes.erase_envelope(&erased).unwrap();
+    ingest.store.envelopes.erase_envelopes(&[erased]).unwrap();
 
     let taken: Vec<IngestOutcome> = admit_and_commit(ingest, opened).into_iter().map(Result::unwrap).collect();
     assert_eq!(taken, [IngestOutcome::Admitted, IngestOutcome::Known, IngestOutcome::Known]);
@@ -150,7 +150,7 @@ async fn an_admitted_envelope_is_relayed_from_its_object_until_either_is_gone() 
         "a repair would fetch it again"
     );
 
-    envelopes.erase_envelope(&erased).unwrap();
+    envelopes.erase_envelopes(&[erased]).unwrap();
     assert_eq!(envelopes.envelope(&erased).unwrap(), None);
     assert_eq!(envelopes.expire_envelopes(ingest.log.now(), 0, 99).unwrap(), 0, "they take no room");
     assert!(envelopes.holds_envelope(&expiring).unwrap());

@@ -195,9 +195,7 @@ fn commit_card_leaves(
     }
 
     // The new envelopes are durable, so the old ones can go.
-    for header in &replaced {
-        sync.store.envelopes.erase_envelope(header)?;
-    }
+    sync.store.envelopes.erase_envelopes(&replaced)?;
 
     // Store the final state, and wake the task that delivers the envelopes.
     Table::ContactCards.open(&sync.store).set_cbor("", next)?;
@@ -211,13 +209,7 @@ fn erase_replaced_card_envelopes(sync: &Replicator, card: &StoredContacts) -> Re
     if last.issued == card.issued {
         return Ok(());
     }
-    for header in &last.envelopes {
-        // This runs every minute, and must not write each time.
-        if !sync.store.envelopes.is_erased(header)? {
-            sync.store.envelopes.erase_envelope(header)?;
-        }
-    }
-    Ok(())
+    sync.store.envelopes.erase_envelopes(&last.envelopes)
 }
 
 /// Builds the PRIVATE leaf for a contact card, with one delivery per hub.

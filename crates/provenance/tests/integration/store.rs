@@ -327,8 +327,8 @@ fn envelopes_expire_and_erased_ones_are_never_taken_again() {
     assert_eq!(store.envelopes.expire_envelopes(UnixSeconds(2), u64::MAX, 100).unwrap(), 2);
     assert_eq!(store.envelopes.envelope(&digest(2)).unwrap(), None);
     assert_eq!(store.envelopes.envelope(&digest(3)).unwrap().unwrap(), vec![3; 10_000]);
-    store.envelopes.erase_envelope(&digest(3)).unwrap();
-    store.envelopes.erase_envelope(&digest(9)).unwrap();
+    store.envelopes.erase_envelopes(&[digest(3)]).unwrap();
+    store.envelopes.erase_envelopes(&[digest(9)]).unwrap();
     for n in [3, 9] {
         receive(n, vec![1]);
         assert_eq!(store.envelopes.envelope(&digest(n)).unwrap(), None);

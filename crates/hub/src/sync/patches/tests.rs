@@ -69,7 +69,7 @@ impl Pair {
         let named = json!({ "to": "EE" });
         pair.publish_with(1, "tlp:green", named.clone()).await;
         let (missed, _) = pair.publish_with(2, last, named.clone()).await;
-        pair.ee.log.store.envelopes.erase_envelope(&missed).unwrap();
+        pair.ee.log.store.envelopes.erase_envelopes(&[missed]).unwrap();
         assert!(pair.publish_with(3, last, named).await.1);
         pair.relay();
         until(|| pair.stalled() == 1).await;

@@ -20,7 +20,7 @@ fn what_nobody_takes_in_is_gone_with_its_handle() {
     let envelope = |n| with_envelope(n, spooled(&store, &bytes(n, LARGE)));
     store.receive(vec![envelope(1), envelope(1)]).unwrap();
     store.receive(vec![envelope(1)]).unwrap();
-    store.envelopes.erase_envelope(&digest(2)).unwrap();
+    store.envelopes.erase_envelopes(&[digest(2)]).unwrap();
     store.receive(vec![envelope(2)]).unwrap();
     assert_eq!(piece_rows(&store), ROWS);
 }
@@ -54,7 +54,7 @@ fn erased_values_leave_the_disk() {
     let outcome = reader.read_to_end(&mut Vec::new()).map_err(StoreError::of_stream);
     assert!(matches!(outcome, Err(StoreError::PayloadLost)), "whoever reads it meanwhile gets no more");
     assert!(store.db.disk_bytes(Cf::Piece) < 5 * LARGE as u64);
-    store.envelopes.erase_envelope(&digest(1)).unwrap();
+    store.envelopes.erase_envelopes(&[digest(1)]).unwrap();
     assert!(store.envelopes.envelope(&digest(1)).unwrap().is_none());
     assert_eq!((piece_rows(&store), store.db.scan(Cf::Large, &[], None).count()), (0, 0));
     assert!(store.db.disk_bytes(Cf::Piece) < PIECE_BYTES as u64, "{}", store.db.disk_bytes(Cf::Piece));
@@ -121,7 +121,7 @@ fn an_erased_envelope_is_in_no_file_of_one_that_came_at_the_same_time() {
         spools.iter_mut().for_each(|spool| spool.write_all(part).unwrap());
     }
     store.receive((1..).zip(spools).map(|(n, spool)| with_envelope(n, spool.finish().unwrap())).collect()).unwrap();
-    store.envelopes.erase_envelope(&digest(1)).unwrap();
+    store.envelopes.erase_envelopes(&[digest(1)]).unwrap();
     assert!(store.db.disk_bytes(Cf::Piece) < 5 * LARGE as u64, "{}", store.db.disk_bytes(Cf::Piece));
 }
 

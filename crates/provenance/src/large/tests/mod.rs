@@ -131,7 +131,7 @@ fn envelopes_and_payloads_of_every_length_read_back() {
     }
     // The plaintext must not appear on disk.
     let clear = &bytes(6, LARGE)[PIECE_BYTES..PIECE_BYTES + 64];
-    store.envelopes.erase_envelope(&digest(6)).unwrap();
+    store.envelopes.erase_envelopes(&[digest(6)]).unwrap();
     let files = std::fs::read_dir(dir.path().join("db")).unwrap().map(|file| std::fs::read(file.unwrap().path()));
     assert!(files.flatten().all(|file| !file.windows(64).any(|window| window == clear)));
 }
