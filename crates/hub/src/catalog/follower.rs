@@ -75,10 +75,10 @@ impl Follower {
     }
 
     /// Passes the next page of changes to `handle`, and returns whether there are more.
-    pub(crate) fn process_next_page(
+    pub(crate) fn process_next_page<E: From<StoreError>>(
         &self,
-        handle: impl FnOnce(&[Change]) -> Result<(), ServiceError>,
-    ) -> Result<bool, ServiceError> {
+        handle: impl FnOnce(&[Change]) -> Result<(), E>,
+    ) -> Result<bool, E> {
         let after = self.load_position()?.unwrap_or(Cursor::START);
         let mut feed = self.catalog.changes_after(after, PAGE);
         if self.skips_stored {
@@ -107,7 +107,7 @@ impl Follower {
     /// Passes each stored version of a format to `handle`, which may block. Runs until dropped. An error causes redelivery.
     pub async fn follow_arrivals(&self, media_type: &str, handle: impl Fn(&ObjectRecord) -> Result<(), ServiceError>) {
         let handle = |changes: &[Change]| {
-            let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+            let stored = changes.iter().filter_map(Change::stored_record);
             stored.filter(|record| record.format == media_type).try_for_each(&handle)
         };
         self.follow_changes(Job::new(&self.catalog.jobs, self.table.key(&self.name)), handle).await;

@@ -66,8 +66,7 @@ impl RetentionService {
     /// Schedules new versions and destroys what is due; returns whether there is more to do.
     fn schedule_and_destroy_due(&self) -> Result<bool, ServiceError> {
         let now = self.publisher.log().confirmed_now();
-        let has_more =
-            self.follower.process_next_page(|changes| Ok(self.schedule_expiry_of_changed_versions(changes)?))?;
+        let has_more = self.follower.process_next_page(|changes| self.schedule_expiry_of_changed_versions(changes))?;
         self.schedule_expiry_of_review_cases(now)?;
 
         // Usually nothing is due, which the first row of the schedule shows.

@@ -16,7 +16,7 @@ use super::{
     SubjectEraseRequest, SubjectValueMatcher,
 };
 use crate::catalog::ownership::are_unshared_copies;
-use crate::catalog::{Change, ChangeKind, Follower};
+use crate::catalog::{Change, Follower};
 use crate::error::{ErrorKind, ServiceError};
 use crate::jobs::{Job, Next};
 use crate::publish::erasure::{ErasureMethod, ValueEraser};
@@ -396,7 +396,7 @@ impl DataSubjectService {
             return Ok(());
         }
 
-        let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+        let stored = changes.iter().filter_map(Change::stored_record);
         for record in stored.filter(|record| record.standing == ObjectStatus::Admitted) {
             if let Some(outcome) = self.redact_or_destroy_copy(&record.object, &needle, ErasureTrigger::Automatic)? {
                 let object = record.object.uuid.hyphenated();

@@ -18,7 +18,7 @@ use cresset_provenance::objects::{ObjectRecord, ObjectRef, ObjectStatus};
 use super::{Class, LocalWithdrawalRequest, WithdrawalCase, Withdrawals, class_name, is_stronger_class, is_withdrawn};
 use crate::catalog::lineage::{self, LineageSource};
 use crate::catalog::ownership::load_own_versions;
-use crate::catalog::{Change, ChangeKind, Follower, superseded};
+use crate::catalog::{Change, Follower, superseded};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::publish::derived::dependents::{self, Dependent, Parent};
@@ -132,7 +132,7 @@ impl Withdrawals {
     /// version in `changes` is checked in both roles: as an input that may have become stricter, and as a derived
     /// object whose input may be gone. Affected objects are withdrawn or hidden.
     fn propagate_changes_to_derived_objects(&self, changes: &[Change]) -> Result<(), ServiceError> {
-        let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+        let stored = changes.iter().filter_map(Change::stored_record);
         let (own, received): (Vec<_>, Vec<_>) = stored.clone().partition(|record| record.origin == self.log.me);
 
         // Nobody has declared the inputs of received objects and of annotations here, so find them first. If no

@@ -23,13 +23,11 @@ use cresset_provenance::objects::ObjectRecord;
 use cresset_provenance::{Store, StoreError};
 
 use super::{Class, Withdrawals};
-use crate::catalog::{ChangeKind, Cursor, Follower, decode_strictest_marking};
+use crate::catalog::{Change, Follower, decode_strictest_marking};
 use crate::counted_lock::CountedLock;
 use crate::tables::{self, Table, leaf_name};
 
 const LEAVES_PER_ROUND: u64 = 8_192;
-
-const FEED_PAGE: usize = 4_096;
 
 const OPENINGS_PER_READ: usize = 4_096;
 
@@ -321,28 +319,22 @@ impl Withdrawals {
 
     /// Indexes the withdrawal bindings of local and received direct views stored since the last call. Returns whether more remain.
     fn index_direct_views(&self) -> Result<bool, StoreError> {
+        self.index_bindings_and_rewind_scan(Table::DirectViewsExpected.open(&self.store).list_cbor("")?)?;
+
         let catalog = self.publisher.catalog();
-        let mut views: Vec<(LogId, LeafIndex)> = Table::DirectViewsExpected.open(&self.store).list_cbor("")?;
-        let follower = Follower::in_table(catalog.clone(), Table::DirectViewPosition, "");
-        let after = follower.load_position()?.unwrap_or(Cursor::START);
-        let page = catalog.changes_after(after, FEED_PAGE).next_page()?;
-
-        // Only TLP:RED objects are delivered directly.
-        for change in page.items.iter().filter(|change| change.kind == ChangeKind::Stored && is_red(&change.record)) {
-            let record = &change.record;
-            if record.origin == self.log.me {
-                let direct = catalog.load_views_of_copy(record)?.into_iter().filter(|view| view.is_direct);
-                views.extend(direct.map(|view| (view.leaf.log, view.leaf.index)));
-            } else {
-                views.push((record.object.log, record.object.index));
+        Follower::in_table(catalog.clone(), Table::DirectViewPosition, "").process_next_page(|changes| {
+            // Only TLP:RED objects are delivered directly.
+            let mut views = Vec::new();
+            for record in changes.iter().filter_map(Change::stored_record).filter(|record| is_red(record)) {
+                if record.origin == self.log.me {
+                    let direct = catalog.load_views_of_copy(record)?.into_iter().filter(|view| view.is_direct);
+                    views.extend(direct.map(|view| (view.leaf.log, view.leaf.index)));
+                } else {
+                    views.push((record.object.log, record.object.index));
+                }
             }
-        }
-
-        self.index_bindings_and_rewind_scan(views)?;
-        if page.next != after {
-            follower.save_position(page.next)?;
-        }
-        Ok(page.more)
+            self.index_bindings_and_rewind_scan(views)
+        })
     }
 
     /// Stores, for each view and each class, the binding that its withdrawal would carry.

@@ -11,7 +11,7 @@ use super::{Class, LocalWithdrawalRequest, Withdrawals, cascade};
 use crate::catalog::lineage::LineageSource;
 use crate::catalog::ownership::load_release_table;
 use crate::catalog::views::{ReleasedView, reorder_container_first};
-use crate::catalog::{ChangeKind, Follower};
+use crate::catalog::{Change, Follower};
 use crate::error::ServiceError;
 use crate::jobs::{Job, Next};
 use crate::publish::release::forecast::UnconfirmedWithdrawal;
@@ -52,7 +52,7 @@ impl Withdrawals {
         }
 
         follower.process_next_page(|changes| {
-            let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+            let stored = changes.iter().filter_map(Change::stored_record);
             let mut own = stored.filter(|record| record.standing == ObjectStatus::Own);
             let _prefetch = catalog.store.prefetch_records(own.clone().map(|record| record.object.uuid));
             own.try_for_each(|record| self.withdraw_overshared_earlier_views(record))

@@ -74,6 +74,13 @@ pub struct Change {
     pub record: ObjectRecord,
 }
 
+impl Change {
+    /// The record, if this change has stored it.
+    pub fn stored_record(&self) -> Option<&ObjectRecord> {
+        (self.kind == ChangeKind::Stored).then_some(&self.record)
+    }
+}
+
 /// A part of the feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {

@@ -71,7 +71,7 @@ pub(crate) async fn run_marking_propagation(service: Arc<Publisher>, job: Job<'_
 
         // Documents published before the upgrade must not trigger withdrawals without the operator's knowledge.
         let since = service.catalog.backfill_link_index(service.log.now())?;
-        let stored = changes.iter().filter(|change| change.kind == ChangeKind::Stored).map(|change| &change.record);
+        let stored = changes.iter().filter_map(Change::stored_record);
         let new = stored.filter(|record| is_own_stix(record) && record.stored >= since);
 
         // One failing document must not delay the others.
