@@ -11,7 +11,7 @@ use crate::jobs::Job;
 use crate::publish::Publisher;
 
 pub(crate) async fn run_erasure_cleanup(publisher: Arc<Publisher>, job: Job<'_>) {
-    let follower = Follower::new(publisher.catalog().clone(), "cleanup").only_removals();
+    let follower = Follower::new(publisher.catalog.clone(), "cleanup").only_removals();
     follower.follow_changes(job, |changes| clean_up_erased_versions(&publisher, changes)).await;
 }
 
@@ -36,11 +36,11 @@ fn clean_up_erased_versions(publisher: &Publisher, changes: &[Change]) -> Result
 
     // Sightings belong to the whole object, so they stay while a later version is live.
     for uuid in erased.iter().map(|record| record.object.uuid).collect::<BTreeSet<_>>() {
-        if !matches!(publisher.catalog().current_version(&uuid)?, CurrentVersion::Live(_)) {
-            publisher.store().sightings.remove_event_sightings(&uuid)?;
+        if !matches!(publisher.catalog.current_version(&uuid)?, CurrentVersion::Live(_)) {
+            publisher.store.sightings.remove_event_sightings(&uuid)?;
         }
     }
 
     // Purge even if nothing was found: cases that were closed earlier may still be in a table file.
-    Ok(publisher.store().keys.purge_deleted_rows()?)
+    Ok(publisher.store.keys.purge_deleted_rows()?)
 }

@@ -125,7 +125,7 @@ impl QuarantineService {
     }
 
     fn announce_order(&self, hub: HubId, order: PeerOrder) {
-        self.publisher.catalog().announce_quarantine_change();
+        self.publisher.catalog.announce_quarantine_change();
         self.publisher.benign().reload_declarations().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the declared sites again yet");
         });
@@ -276,7 +276,7 @@ impl QuarantineEffects {
         withdrawals: &Withdrawals,
         quarantine: &HubQuarantine,
     ) -> Result<Self, StoreError> {
-        let store = publisher.store();
+        let store = &publisher.store;
         let inputs = list_known_inputs(store)?;
         let is_covered = |copy: &&ObjectRecord| quarantine.covers(&copy.object.log, copy.object.index);
 
@@ -302,7 +302,7 @@ impl QuarantineEffects {
         })?;
 
         for uuids in updated.chunks(CURRENTS_PER_READ) {
-            for (uuid, current) in uuids.iter().zip(publisher.store().catalog.currents(uuids)?) {
+            for (uuid, current) in uuids.iter().zip(publisher.store.catalog.currents(uuids)?) {
                 match current.live() {
                     Some(_) => effects.reverted += 1,
                     None => effects.not_reverted.push(*uuid),
@@ -327,7 +327,7 @@ impl QuarantineEffects {
         let dependents =
             find_transitive_dependents(publisher, input, |dependent| Ok(versions.contains(&dependent.source.version)))?;
         for uuid in dependents {
-            if publisher.catalog().current_version(&uuid)?.live().is_some_and(|copy| copy.origin == publisher.me()) {
+            if publisher.catalog.current_version(&uuid)?.live().is_some_and(|copy| copy.origin == publisher.me()) {
                 self.derived.insert(uuid);
             }
         }
@@ -341,11 +341,11 @@ pub(crate) async fn retry_notices_periodically(publisher: Arc<Publisher>, job: J
 }
 
 fn append_pending_notices(publisher: &Publisher) -> Result<(), StoreError> {
-    let _appending = publisher.catalog().notice_lock.lock();
+    let _appending = publisher.catalog.notice_lock.lock();
     let snapshot = publisher.log().membership.snapshot();
     let Some(newest) = snapshot.quarantine_transitions.last() else { return Ok(()) };
 
-    let last_announced = Table::QuarantineAnnounced.open(publisher.store());
+    let last_announced = Table::QuarantineAnnounced.open(&publisher.store);
     let announced = last_announced.get("")?.unwrap_or_default();
     let newest_first = snapshot.quarantine_transitions.iter().rev();
     let pending = Vec::from_iter(newest_first.take_while(|transition| codec::encode(*transition) != announced));
@@ -355,7 +355,7 @@ fn append_pending_notices(publisher: &Publisher) -> Result<(), StoreError> {
 
     let oldest = append_notices_for_transitions(publisher, &pending)?;
     for transition in pending {
-        Table::QuarantineReturns.open(publisher.store()).set_number(transition.row_name(), oldest)?;
+        Table::QuarantineReturns.open(&publisher.store).set_number(transition.row_name(), oldest)?;
     }
     last_announced.set_cbor("", newest)
 }
@@ -372,7 +372,7 @@ fn append_notices_for_transitions(
 
     let mut oldest = u64::MAX;
     let mut affected: Vec<ObjectRecord> = Vec::new();
-    for_each_object(publisher.store(), |copies| {
+    for_each_object(&publisher.store, |copies| {
         affected.extend(copies.iter().rfind(is_affected).cloned());
         if affected.len() == OBJECTS_PER_WRITE {
             oldest = oldest.min(append_notices_for_objects(publisher, std::mem::take(&mut affected))?);
@@ -389,7 +389,7 @@ fn append_notices_for_objects(publisher: &Publisher, affected: Vec<ObjectRecord>
     if affected.is_empty() {
         return Ok(oldest);
     }
-    let catalog = &publisher.store().catalog;
+    let catalog = &publisher.store.catalog;
     let uuids = Vec::from_iter(affected.iter().map(|copy| copy.object.uuid));
 
     let mut notices = Vec::new();
@@ -423,7 +423,7 @@ fn find_earlier_version_with_content(
         return Ok(None);
     }
 
-    let catalog = publisher.catalog();
+    let catalog = &publisher.catalog;
     let first = catalog.find_first_version_with_content(served)?;
     if first == served.object.version {
         return Ok(None);

@@ -69,7 +69,7 @@ impl HistoryService {
 
     /// Approves the release of a group's earlier TLP:AMBER objects, to its present members and from its present date.
     pub fn approve_amber_history(&self, name: &str, user: u32) -> Result<(), ServiceError> {
-        let store = self.publisher.store();
+        let store = &self.publisher.store;
         let snapshot = self.publisher.membership().snapshot();
 
         let group = snapshot.groups.values().find(|group| group.name == name || group.id.to_string() == name);
@@ -94,7 +94,7 @@ impl HistoryService {
 
     /// Decides again on everything that was withheld.
     pub fn restart_all_history_jobs(&self) -> Result<(), ServiceError> {
-        let store = self.publisher.store();
+        let store = &self.publisher.store;
         let _jobs = self.jobs.lock();
         for request in &self.publisher.membership().snapshot().history {
             HistoryJob { pass: Pass::default(), ..HistoryJob::load_or_create(store, request)? }.save(store, request)?;
@@ -117,7 +117,7 @@ impl HistoryService {
 
     /// Does one page of each unfinished job, and returns whether there was any. After an error the page is repeated.
     fn advance_jobs(&self) -> Result<bool, ServiceError> {
-        let store = self.publisher.store();
+        let store = &self.publisher.store;
         let snapshot = self.publisher.membership().snapshot();
         let mut has_worked = false;
         for request in &snapshot.history {
@@ -141,7 +141,7 @@ impl HistoryService {
 
     /// Moves a job past its next page, and returns the local copies in that page, newest first.
     fn take_next_page(&self, job: &mut HistoryJob) -> Result<Vec<ObjectRecord>, StoreError> {
-        let catalog = self.publisher.catalog();
+        let catalog = &self.publisher.catalog;
         let position = self.resume_or_restart_pass(&mut job.pass)?;
         let page = catalog.changes_after(position, PAGE_CHANGES).newest_first().next_page()?;
 
@@ -157,7 +157,7 @@ impl HistoryService {
 
     /// Where a pass goes on. Without a usable position, it starts again from the newest change.
     fn resume_or_restart_pass(&self, pass: &mut Pass) -> Result<Cursor, StoreError> {
-        let catalog = self.publisher.catalog();
+        let catalog = &self.publisher.catalog;
         if let Some(text) = &pass.position
             && let Some(position) = catalog.decode_cursor(text)?
         {
@@ -183,9 +183,9 @@ impl HistoryService {
         }
 
         // Work out who is owed what. The records are read in bulk, and stay cached while `_prefetch` lives.
-        let _prefetch = self.publisher.store().prefetch_records(copies.iter().map(|copy| copy.object.uuid));
+        let _prefetch = self.publisher.store.prefetch_records(copies.iter().map(|copy| copy.object.uuid));
         let scope = HistoryScope { group: request.group, approver: job.approver };
-        let selector = Selector { catalog: self.publisher.catalog(), scope, since: job.since, hubs: &job.hubs };
+        let selector = Selector { catalog: &self.publisher.catalog, scope, since: job.since, hubs: &job.hubs };
         let mut selections: Vec<Selection> = Vec::new();
         for selection in parallel::PUBLISH.map(copies, |copy| selector.select_if_covered(copy)) {
             selections.extend(selection?);

@@ -132,7 +132,7 @@ impl ImportService {
         class: Class,
     ) -> Result<bool, ServiceError> {
         let _turn = self.import_lock.lock();
-        let catalog = self.publisher.catalog();
+        let catalog = &self.publisher.catalog;
         self.check_log_accepts_entries()?;
 
         let is_from_partner = catalog.load_import_record(uuid)?.is_some_and(|import| import.partner == *partner);
@@ -176,7 +176,7 @@ impl ImportService {
         let mut outcomes = BTreeMap::new();
         let mut views = Vec::new();
         let mut imports = Vec::new();
-        let prefetch = publisher.store().prefetch_records(identities.iter().map(|identity| identity.uuid));
+        let prefetch = publisher.store.prefetch_records(identities.iter().map(|identity| identity.uuid));
         for (position, (identity, view)) in identities.into_iter().zip(filtered).enumerate() {
             match self.reconcile_and_decide_import(source, position, identity, view)? {
                 ImportDecision::Done(outcome) => {
@@ -197,7 +197,7 @@ impl ImportService {
 
     /// Identifies each object, after reading their stored records in one batch.
     fn identify_objects(&self, objects: &[TransferredObject]) -> Result<Vec<ImportIdentity>, ServiceError> {
-        let _prefetch = self.publisher.store().prefetch_records(objects.iter().map(|object| object.share.uuid));
+        let _prefetch = self.publisher.store.prefetch_records(objects.iter().map(|object| object.share.uuid));
 
         let mut identities = Vec::with_capacity(objects.len());
         for object in objects {
@@ -268,7 +268,7 @@ impl ImportService {
 
     /// Whether this hub serves this version already, and the partner's view has all that each readable copy has.
     fn is_repeat_of_served_version(&self, object: &TransferredObject) -> Result<bool, ServiceError> {
-        let catalog = self.publisher.catalog();
+        let catalog = &self.publisher.catalog;
         let share = &object.share;
         let mut served = catalog.load_own_copies(&share.uuid)?;
         served.retain(|copy| copy.object.version == share.version && has_own_status(copy));
@@ -296,7 +296,7 @@ impl ImportService {
         identity: ImportIdentity,
         filtered: Result<ForeignView, ImportRejection>,
     ) -> Result<ImportDecision, ServiceError> {
-        let catalog = self.publisher.catalog();
+        let catalog = &self.publisher.catalog;
         let partner = source.partner.consortium;
         let ImportIdentity { uuid, version, .. } = identity;
 
@@ -333,7 +333,7 @@ impl ImportService {
         own: &[ObjectRecord],
         foreign: &mut ForeignView,
     ) -> Result<Option<ImportOutcome>, ServiceError> {
-        let catalog = self.publisher.catalog();
+        let catalog = &self.publisher.catalog;
         let ImportIdentity { uuid, version, is_repeat, .. } = identity;
 
         // A withdrawn version comes back only if its withdrawal allows that.
@@ -364,7 +364,7 @@ impl ImportService {
     ) -> Result<ServedComparison, ServiceError> {
         let mut comparison = ServedComparison::HasAllFields;
         for copy in copies.iter().filter(|copy| has_own_status(copy)) {
-            let Some(stored) = self.publisher.catalog().open_if_readable(&copy.object)? else { continue };
+            let Some(stored) = self.publisher.catalog.open_if_readable(&copy.object)? else { continue };
             if !has_all_fields_of(&foreign.view, &stored) {
                 return Ok(ServedComparison::LacksFields);
             }
@@ -387,7 +387,7 @@ impl ImportService {
         let record = ImportRecord { partner, origin: Some(origin), root };
         let owner = own.is_empty().then(|| Table::Imports.cbor_row(uuid, &record));
 
-        let replaced = self.publisher.catalog().load_withdrawn_copies(&uuid, version)?;
+        let replaced = self.publisher.catalog.load_withdrawn_copies(&uuid, version)?;
         foreign.withdrawn_copies = replaced.len();
         Ok((owner, replaced))
     }
@@ -425,7 +425,7 @@ impl ImportService {
 
     /// Whether the object was imported before, from the same partner and origin.
     fn was_imported_from(&self, partner: ConsortiumId, identity: ImportIdentity) -> Result<bool, ServiceError> {
-        let Some(import) = self.publisher.catalog().load_import_record(&identity.uuid)? else { return Ok(false) };
+        let Some(import) = self.publisher.catalog.load_import_record(&identity.uuid)? else { return Ok(false) };
         Ok(import.partner == partner && import.origin.is_none_or(|origin| origin == identity.origin))
     }
 
@@ -496,7 +496,7 @@ impl ImportService {
         // Record any sightings in the object: reports that an indicator was seen.
         if let Some(foreign) = &planned.foreign {
             let received = sightings::extract_received_sightings(publisher.me(), publisher.log().now(), &foreign.view);
-            sightings::add(publisher.store(), &received)?;
+            sightings::add(&publisher.store, &received)?;
         }
 
         // Hubs that do not get this version must stop serving the earlier ones.

@@ -53,7 +53,7 @@ pub(crate) fn is_complete(lifecycle: &LifecycleService) -> Result<bool, StoreErr
 /// version in its log.
 pub(crate) fn catch_up_for_release(lifecycle: &LifecycleService) -> Result<(), ServiceError> {
     let publisher = &lifecycle.publisher;
-    publisher.object_locks().wait_for_running_publishes();
+    publisher.under_way.wait_for_running_publishes();
     publisher.check_may_publish()?;
     publisher.check_ready().map_err(ServiceError::retryable_error)?;
     if !lifecycle.log.is_gate_open() || may_have_queued_version(lifecycle)? {
@@ -109,7 +109,7 @@ fn rebuild_rows_of_leaf(lifecycle: &LifecycleService, leaf: &PublishLeaf) -> Res
         return Ok(());
     }
 
-    let _object = publisher.object_locks().lock([leaf.object().uuid].into());
+    let _object = publisher.under_way.lock([leaf.object().uuid].into());
     lifecycle.sync.withdrawals.with_withdrawals_paused(|| leaf.rebuild_rows(publisher))?;
     publisher.serving.reconsider(leaf.object().uuid)
 }

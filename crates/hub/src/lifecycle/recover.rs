@@ -113,7 +113,7 @@ fn accept_listed_recovery_key(lifecycle: &LifecycleService, given: &[EncryptionK
 
 /// Returns a warning for each kind of data that the recovery could not bring back.
 fn describe_losses(lifecycle: &LifecycleService) -> Result<Vec<String>, StoreError> {
-    let mut warnings = block_in_place(|| describe_incomplete_objects(lifecycle.publisher.catalog()))?;
+    let mut warnings = block_in_place(|| describe_incomplete_objects(&lifecycle.publisher.catalog))?;
     warnings.extend(describe_lost_statements(lifecycle)?);
     warnings.extend(describe_lost_encryption_key(lifecycle));
     warnings.extend(block_in_place(|| describe_signing_delay(lifecycle)));

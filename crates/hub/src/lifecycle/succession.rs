@@ -248,7 +248,7 @@ fn load_and_republish(lifecycle: &LifecycleService, number: QueueNumber) -> Resu
 /// record still says how it was released.
 fn republish_object(lifecycle: &LifecycleService, closed: &ClosedPublish) -> Result<(), RepublishError> {
     // Load the stored content, and recover the publisher's choices, such as the recipients, from the audit record.
-    let view = stored_view::open_from_bytes(lifecycle.publisher.catalog(), &closed.object).map_err(permanent_error)?;
+    let view = stored_view::open_from_bytes(&lifecycle.publisher.catalog, &closed.object).map_err(permanent_error)?;
     let original = ReleaseAudit::from_bytes(&closed.audit.audit).map_err(permanent_error)?;
     let parameters = PublishParameters::from_release_audit(&original, Overrides::of_record(&closed.audit.audit));
 

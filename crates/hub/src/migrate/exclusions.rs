@@ -55,7 +55,7 @@ fn explain_statuses(publisher: &Publisher, withdrawals: &Withdrawals) -> Result<
     let mut update = Update::default();
     let mut count = 0;
 
-    for_each_object(publisher.store(), |copies| {
+    for_each_object(&publisher.store, |copies| {
         for copy in copies.iter().filter(|copy| copy.standing >= ObjectStatus::Withdrawn) {
             explain_status(publisher, withdrawals, copy, &mut update)?;
             count += 1;
@@ -74,7 +74,7 @@ fn explain_status(
     copy: &ObjectRecord,
     update: &mut Update,
 ) -> Result<(), StoreError> {
-    let store = publisher.store();
+    let store = &publisher.store;
     let ObjectRef { log, index, .. } = copy.object;
     let has_content = copy.data_key.is_some();
 
@@ -98,7 +98,7 @@ fn explain_status(
 }
 
 fn exclude_superseded_views(publisher: &Publisher, update: &mut Update) -> Result<(), StoreError> {
-    let store = publisher.store();
+    let store = &publisher.store;
     for scope in Table::ScopesDecided.open(store).list_cbor::<SupersededScope>("")? {
         publisher.serving.exclude_own(scope.uuid, scope.here, Cause::Superseded, update);
     }
@@ -121,7 +121,7 @@ fn exclude_predecessors(
     withdrawals: &Withdrawals,
     update: &mut Update,
 ) -> Result<(), StoreError> {
-    let store = publisher.store();
+    let store = &publisher.store;
     let snapshot = publisher.membership().snapshot();
     let mut exclude = |successor: ObjectRef, cause, marking: &Marking| {
         if let Some(origin) = snapshot.roster.hub_by_log(&successor.log) {

@@ -100,7 +100,7 @@ impl Migrator {
 fn record_log_sizes(migrator: &Migrator) -> Result<Vec<u8>, StoreError> {
     let logs = &migrator.store.logs;
     let mut sizes = BTreeMap::new();
-    if migrator.publisher.catalog().feed_head()? != Cursor::START {
+    if migrator.publisher.catalog.feed_head()? != Cursor::START {
         for log in logs.logs()? {
             sizes.insert(log.id, logs.log_size(&log.id)?.0);
         }
@@ -128,7 +128,7 @@ fn suppress_withdrawn_copies(migrator: &Migrator) -> Result<Vec<u8>, StoreError>
 /// Lets the cascade read the change feed from its beginning, to discover the inputs of what earlier releases stored.
 fn rewind_cascade(migrator: &Migrator) -> Result<Vec<u8>, StoreError> {
     let publisher = &migrator.publisher;
-    Follower::in_table(publisher.catalog().clone(), Table::CascadePosition, "").save_position(Cursor::START)?;
+    Follower::in_table(publisher.catalog.clone(), Table::CascadePosition, "").save_position(Cursor::START)?;
     Ok(codec::encode(&publisher.log().now()))
 }
 

@@ -62,7 +62,7 @@ pub(crate) fn stop_restored_holds(store: &Store) -> Result<(), StoreError> {
 }
 
 pub(super) fn move_holds(publisher: &Publisher) -> Result<Vec<u8>, StoreError> {
-    let store = publisher.store();
+    let store = &publisher.store;
     let holds = list_holds(store)?;
 
     // A hold keeps its number, so no new publish may get it.
@@ -137,7 +137,7 @@ fn convert_hold<'d>(
 
 /// The current versions that went to no hub, and were under embargo when they were published.
 fn find_embargoed_versions(publisher: &Publisher) -> Result<Vec<(Waiting, &'static [u8])>, StoreError> {
-    let catalog = publisher.catalog();
+    let catalog = &publisher.catalog;
     let mut entries = Vec::new();
     for media_type in catalog.formats.media_types().filter(|name| publisher.find_format(Some(name)).waits_for_embargo())
     {
@@ -188,7 +188,7 @@ struct Submission {
 }
 
 pub(super) fn move_submissions(publisher: &Publisher) -> Result<Vec<u8>, StoreError> {
-    let queues = &publisher.store().queues;
+    let queues = &publisher.store.queues;
     let entries = queues.list(Queue::Contribution, usize::MAX)?;
 
     // A contribution keeps its id, so no new one may get it.

@@ -50,7 +50,7 @@ pub struct MissedUpdateService {
 
 impl MissedUpdateService {
     pub(crate) fn new(publisher: Arc<Publisher>, lifecycle: Arc<LifecycleService>) -> Self {
-        let follower = Follower::new(publisher.catalog().clone(), "missed-updates");
+        let follower = Follower::new(publisher.catalog.clone(), "missed-updates");
         Self { publisher, lifecycle, follower, turn: Mutex::default() }
     }
 
@@ -62,14 +62,14 @@ impl MissedUpdateService {
         // A background task queues the missed updates, and may lag. Read ahead in the changes that it has not seen
         // yet, to correct its queue below.
         let position = self.follower.load_position()?.unwrap_or(Cursor::START);
-        let page = publisher.catalog().changes_after(position, UNSEEN_CHANGES_MAX).next_page()?;
+        let page = publisher.catalog.changes_after(position, UNSEEN_CHANGES_MAX).next_page()?;
         let unseen = find_owed_updates(publisher, &page.items)?;
 
         let snapshot = publisher.membership().snapshot();
         let mut report = Vec::new();
         for hub in snapshot.roster.hubs().iter().filter(|hub| hub.status.in_standing()) {
             // The hub's queue, corrected by the updates that it has not seen.
-            let mut objects = load_queue_page(publisher.store(), Table::MissedUpdates, &hub.id, COUNTED_MAX)?;
+            let mut objects = load_queue_page(&publisher.store, Table::MissedUpdates, &hub.id, COUNTED_MAX)?;
             for update in &unseen {
                 if update.hubs.contains(&hub.id) {
                     objects.insert(update.uuid);
@@ -80,7 +80,7 @@ impl MissedUpdateService {
 
             let mut state = self.determine_sending_state(&hub.id);
             if objects.is_empty() {
-                objects = load_queue_page(publisher.store(), Table::MissedUpdatesUnsent, &hub.id, COUNTED_MAX)?;
+                objects = load_queue_page(&publisher.store, Table::MissedUpdatesUnsent, &hub.id, COUNTED_MAX)?;
                 state = MissedUpdatesState::Unsent;
             }
             if objects.is_empty() {
@@ -120,7 +120,7 @@ impl MissedUpdateService {
     /// Sends missed updates for as long as the node runs.
     pub(crate) async fn run_resend_loop(self: Arc<Self>, job: Job<'_>) {
         // Nothing is due until a hub returns or an object changes.
-        let job = job.watching(self.publisher.membership().subscribe()).watching(self.publisher.catalog().subscribe());
+        let job = job.watching(self.publisher.membership().subscribe()).watching(self.publisher.catalog.subscribe());
         let mut job = job.gathering(GATHER_PAUSE);
         loop {
             self.publisher.log().urgency.wait_for_urgent_work().await;
@@ -156,7 +156,7 @@ impl MissedUpdateService {
 
     fn update_hub_queues(&self, updates: &[OwedUpdate]) -> Result<(), ServiceError> {
         for hub in self.publisher.membership().snapshot().roster.hubs() {
-            sync_hub_update_queue(self.publisher.store(), &hub.id, updates)?;
+            sync_hub_update_queue(&self.publisher.store, &hub.id, updates)?;
         }
         Ok(())
     }
@@ -164,7 +164,7 @@ impl MissedUpdateService {
     /// Works off the start of a hub's queue, and returns whether there was anything.
     fn send_next_missed_updates(&self, hub: &HubId, snapshot: &Arc<MembershipSnapshot>) -> Result<bool, ServiceError> {
         let publisher = &self.publisher;
-        let objects = load_queue_page(publisher.store(), Table::MissedUpdates, hub, STEP_OBJECTS)?;
+        let objects = load_queue_page(&publisher.store, Table::MissedUpdates, hub, STEP_OBJECTS)?;
         if objects.is_empty() {
             return Ok(false);
         }
@@ -251,7 +251,7 @@ struct OwedUpdate {
 fn find_owed_updates(publisher: &Publisher, changes: &[Change]) -> Result<Vec<OwedUpdate>, PublishError> {
     let own = changes.iter().filter(|change| change.record.origin == publisher.me());
     let objects: BTreeSet<ObjectUuid> = own.map(|change| change.record.object.uuid).collect();
-    let _prefetch = publisher.store().prefetch_records(objects.iter().copied());
+    let _prefetch = publisher.store.prefetch_records(objects.iter().copied());
 
     let mut updates = Vec::new();
     for uuid in objects {
@@ -293,7 +293,7 @@ fn remove_from_queue(publisher: &Publisher, hub: &HubId, objects: &BTreeSet<Obje
             changes.push(Table::MissedUpdatesUnsent.empty_row(row_name(hub, uuid)));
         }
     }
-    Ok(tables::commit(publisher.store(), changes)?)
+    Ok(tables::commit(&publisher.store, changes)?)
 }
 
 /// The first `limit` objects of a hub's rows.

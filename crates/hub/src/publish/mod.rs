@@ -151,18 +151,18 @@ struct SharedEdition {
 /// Plans, holds and releases the objects of this hub.
 pub struct Publisher {
     me: HubId,
-    store: Arc<Store>,
+    pub(crate) store: Arc<Store>,
     /// Roster and groups.
     membership: Arc<Membership>,
     log: Arc<LocalLog>,
     /// The policy in force.
     policy: Arc<PolicyService>,
-    catalog: Arc<Catalog>,
+    pub(crate) catalog: Arc<Catalog>,
     review: Arc<ReviewQueue>,
     /// What must not be published again.
     suppressions: Arc<SuppressionService>,
     pub(crate) serving: Arc<Serving>,
-    network: NetworkHandle,
+    pub(crate) network: NetworkHandle,
     outbox_indexes: Mutex<BTreeMap<HubId, crate::log::outbox::OutboxIndex>>,
     /// Blocks releases until the first roster is confirmed.
     first_contact: FirstContactCheck,
@@ -180,9 +180,9 @@ pub struct Publisher {
     /// `[publish.retention]`.
     retention_classes: BTreeMap<String, RetentionPeriod>,
     /// Objects that are being published right now.
-    under_way: ObjectLocks,
+    pub(crate) under_way: ObjectLocks,
     /// Notified when a supersession is journaled whose leaves are not all in the log yet.
-    superseding: Notify,
+    pub(crate) superseding: Notify,
     /// The supersessions that could not be journaled yet.
     unjournaled: Mutex<BTreeMap<ObjectUuid, SupersededScope>>,
     /// Held from the comparison of an edition with the last one until its release.
@@ -246,29 +246,9 @@ impl Publisher {
         }
     }
 
-    pub(crate) fn store(&self) -> &Arc<Store> {
-        &self.store
-    }
-
-    pub(crate) fn catalog(&self) -> &Arc<Catalog> {
-        &self.catalog
-    }
-
-    pub(crate) fn network(&self) -> &NetworkHandle {
-        &self.network
-    }
-
     /// Blocks releases until the first roster is confirmed.
     pub fn first_contact(&self) -> &FirstContactCheck {
         &self.first_contact
-    }
-
-    pub(crate) fn object_locks(&self) -> &ObjectLocks {
-        &self.under_way
-    }
-
-    pub(crate) fn supersession_signal(&self) -> &Notify {
-        &self.superseding
     }
 
     pub fn me(&self) -> HubId {

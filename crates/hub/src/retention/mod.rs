@@ -46,12 +46,12 @@ pub struct RetentionService {
 
 impl RetentionService {
     pub(crate) fn new(publisher: Arc<Publisher>, withdrawals: Arc<Withdrawals>) -> Self {
-        let follower = Follower::new(publisher.catalog().clone(), "retention");
+        let follower = Follower::new(publisher.catalog.clone(), "retention");
         Self { publisher, withdrawals, follower, reviewed: parking_lot::Mutex::default() }
     }
 
     pub(crate) async fn run_expiry_loop(self: Arc<Self>, job: Job<'_>) {
-        let job = job.watching(self.publisher.catalog().subscribe()).gathering(GATHER_PAUSE);
+        let job = job.watching(self.publisher.catalog.subscribe()).gathering(GATHER_PAUSE);
         job.run(Next::After(Duration::from_secs(RETRY_S)), || {
             if self.schedule_and_destroy_due()? {
                 return Ok(Next::Now);
@@ -92,13 +92,13 @@ impl RetentionService {
             self.schedule_expiry(&uuid, UnixSeconds(now.0 + RETRY_S - jitter))?;
         }
 
-        Table::ExpirySchedule.open(self.publisher.store()).commit_removals(due)
+        Table::ExpirySchedule.open(&self.publisher.store).commit_removals(due)
     }
 
     /// The names of the due or malformed rows among the first `limit` of the schedule.
     fn load_due_rows(&self, now: UnixSeconds, limit: usize) -> Result<Vec<String>, StoreError> {
         let names = Table::ExpirySchedule
-            .open(self.publisher.store())
+            .open(&self.publisher.store)
             .read_range("", "", limit)?
             .into_iter()
             .map(|(name, _)| name);
@@ -106,7 +106,7 @@ impl RetentionService {
     }
 
     fn schedule_expiry(&self, uuid: &ObjectUuid, time: UnixSeconds) -> Result<(), StoreError> {
-        Table::ExpirySchedule.open(self.publisher.store()).set(format!("{:020}/{}", time.0, uuid.hyphenated()), &[])
+        Table::ExpirySchedule.open(&self.publisher.store).set(format!("{:020}/{}", time.0, uuid.hyphenated()), &[])
     }
 
     fn schedule_record_expiry(&self, record: &ObjectRecord) -> Result<(), StoreError> {
@@ -132,7 +132,7 @@ impl RetentionService {
 
         for (_, case) in review::load_cases(self.publisher.review())? {
             if let ReviewQueueCase::Received(case) = case {
-                let records = self.publisher.store().catalog.object_records(&case.object.uuid)?;
+                let records = self.publisher.store.catalog.object_records(&case.object.uuid)?;
                 records.iter().try_for_each(|record| self.schedule_record_expiry(record))?;
             }
         }
@@ -178,7 +178,7 @@ impl RetentionService {
         uuid: &ObjectUuid,
         now: UnixSeconds,
     ) -> Result<Option<Vec<ObjectRecord>>, StoreError> {
-        let mut records = self.publisher.store().catalog.object_records(uuid)?;
+        let mut records = self.publisher.store.catalog.object_records(uuid)?;
         let includes_earlier = match self.expire_own_version(uuid, now) {
             Ok(includes_earlier) => includes_earlier,
             Err(error) => {
@@ -202,17 +202,17 @@ impl RetentionService {
     /// withdrawals.
     fn expire_own_version(&self, uuid: &ObjectUuid, now: UnixSeconds) -> Result<bool, ServiceError> {
         let publisher = &*self.publisher;
-        let current = publisher.catalog().current_version(uuid)?.live();
+        let current = publisher.catalog.current_version(uuid)?.live();
         let Some(current) = current.filter(|record| record.origin == publisher.me() && is_expired(record, now)) else {
             return Ok(false);
         };
 
         // An imported object is destroyed whole, like a received one. Its origin republishes the rest.
-        if publisher.catalog().is_imported(uuid)? {
+        if publisher.catalog.is_imported(uuid)? {
             return Ok(false);
         }
 
-        let Some(summary) = publisher.catalog().load_summary(&current)? else { return Ok(false) };
+        let Some(summary) = publisher.catalog.load_summary(&current)? else { return Ok(false) };
         let container_deadline = summary.classes.get(summary.container).and_then(|class| class.destroy_by);
         let is_wholly_expired = container_deadline.is_some_and(|time| time <= now);
         if !is_wholly_expired && !self.republish_unexpired_units(uuid, now)? {
@@ -231,7 +231,7 @@ impl RetentionService {
         let outlives_current = |record: &ObjectRecord| {
             record.object.version < current.object.version && record.data_key.is_some() && !is_expired(record, now)
         };
-        if !load_own_versions(self.publisher.catalog(), uuid)?.iter().any(outlives_current) {
+        if !load_own_versions(&self.publisher.catalog, uuid)?.iter().any(outlives_current) {
             return Ok(false);
         }
 

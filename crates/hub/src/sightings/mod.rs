@@ -71,7 +71,7 @@ impl SightingService {
             store,
             membership,
             log,
-            catalog: publisher.catalog().clone(),
+            catalog: publisher.catalog.clone(),
             publisher,
             withdrawals,
             disputed: Mutex::default(),

@@ -156,7 +156,7 @@ impl SiteDeclarationService {
 
     /// Loads declarations as they arrive or are withdrawn.
     pub(crate) async fn reload_on_changes(self: Arc<Self>, job: Job<'_>) {
-        let job = job.watching(self.publisher.catalog().subscribe()).gathering(RELOAD_PAUSE);
+        let job = job.watching(self.publisher.catalog.subscribe()).gathering(RELOAD_PAUSE);
         job.repeat(Next::Notice, || self.publisher.benign().reload_declarations()).await;
     }
 

@@ -89,7 +89,7 @@ pub(super) fn build_services(
     let log = build_local_log(config, credentials, manifest, &store, &dependencies, events)?;
     QuarantineFilter::install(&log);
     let publisher = build_publisher(config, &log, peers, &secret, dependencies)?;
-    let catalog = publisher.catalog().clone();
+    let catalog = publisher.catalog.clone();
     let review = publisher.review().clone();
 
     // The services that publish, withdraw or erase through the publisher. The ledger of erasures lives in the fence
@@ -242,11 +242,11 @@ fn build_ingest(
 ) -> Result<Arc<IngestService>, StartError> {
     Ok(Arc::new(IngestService {
         me: publisher.me(),
-        store: publisher.store().clone(),
+        store: publisher.store.clone(),
         membership: publisher.membership().clone(),
         log: publisher.log().clone(),
         policy: publisher.policy().clone(),
-        catalog: publisher.catalog().clone(),
+        catalog: publisher.catalog.clone(),
         review: publisher.review().clone(),
         relay_retention_s: u64::from(config.storage.relay_retention_days) * SECONDS_PER_DAY,
         suppressions: publisher.suppressions().clone(),
@@ -268,10 +268,10 @@ fn build_replicator(
 ) -> Arc<Replicator> {
     Arc::new(Replicator {
         me: publisher.me(),
-        store: publisher.store().clone(),
+        store: publisher.store.clone(),
         membership: publisher.membership().clone(),
         log: publisher.log().clone(),
-        network: publisher.network().clone(),
+        network: publisher.network.clone(),
         first_contact: publisher.first_contact().clone(),
         policy: publisher.policy().clone(),
         ingest: ingest.clone(),
@@ -289,11 +289,11 @@ fn build_lifecycle(
 ) -> Arc<LifecycleService> {
     Arc::new(LifecycleService {
         me: publisher.me(),
-        store: publisher.store().clone(),
+        store: publisher.store.clone(),
         membership: publisher.membership().clone(),
         log: publisher.log().clone(),
         keys,
-        network: publisher.network().clone(),
+        network: publisher.network.clone(),
         publisher: publisher.clone(),
         sync: sync.clone(),
         renewal: Default::default(),

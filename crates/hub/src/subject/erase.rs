@@ -127,7 +127,7 @@ impl DataSubjectService {
         })?;
 
         // Deleted rows would otherwise stay in the database's files.
-        self.publisher.store().keys.purge_deleted_rows()?;
+        self.publisher.store.keys.purge_deleted_rows()?;
         Ok(())
     }
 
@@ -172,7 +172,7 @@ impl DataSubjectService {
             // The rest of a kept version may wait already, with the terms that it was published under.
             let waiting = publisher.review().find_waiting(uuid)?;
             let is_rest_waiting = waiting.iter().any(|(_, entry)| entry.version > newest)
-                && are_unshared_copies(publisher.catalog(), &own)?;
+                && are_unshared_copies(&publisher.catalog, &own)?;
 
             // If the version that readers get has the value, publish a clean one. Do that before withdrawing, so
             // that the rest is never lost and no MISP server permanently deletes the event in between.
@@ -216,7 +216,7 @@ impl DataSubjectService {
         last: ObjectVersion,
         erased: &mut ErasedObject,
     ) -> Result<(), ServiceError> {
-        let mut copies = self.publisher.store().catalog.object_records(uuid)?;
+        let mut copies = self.publisher.store.catalog.object_records(uuid)?;
         copies.retain(|copy| {
             copy.origin == self.publisher.me() && copy.object.version <= last && copy.data_key.is_some()
         });
@@ -254,7 +254,7 @@ impl DataSubjectService {
         uuid: &ObjectUuid,
         found_in: ObjectVersion,
     ) -> Result<ObjectVersion, ServiceError> {
-        let versions = self.publisher.catalog().load_version_history(uuid)?;
+        let versions = self.publisher.catalog.load_version_history(uuid)?;
         let later = versions.iter().skip_while(|record| record.object.version <= found_in);
         let last_lost = later.take_while(|record| record.is_content_lost()).last();
         Ok(last_lost.map_or(found_in, |record| record.object.version))
@@ -319,7 +319,7 @@ impl DataSubjectService {
         method: ErasureMethod<'_>,
     ) -> Result<RevisedDocument, ServiceError> {
         let publisher = &*self.publisher;
-        if publisher.catalog().is_imported(uuid)? {
+        if publisher.catalog.is_imported(uuid)? {
             return Err(ServiceError::usage_error("it came by transfer, and only its origin can publish it again"));
         }
 
@@ -328,7 +328,7 @@ impl DataSubjectService {
             publisher.open_local_version(uuid)?.ok_or_else(|| ServiceError::usage_error("it is withdrawn"))?;
         let view = view.ok_or_else(|| ServiceError::usage_error("only a part of it was recovered after a restore"))?;
         let stored = view.share().version;
-        let schema = publisher.catalog().formats.schema(&view.share().media_type);
+        let schema = publisher.catalog.formats.schema(&view.share().media_type);
         let eraser = ValueEraser::new(schema, view.units(), needle, method);
         // The view may be large, and the revision loads the object again.
         drop(view);
@@ -352,7 +352,7 @@ impl DataSubjectService {
     /// Runs three jobs in one task, so that their steps never overlap.
     pub(crate) async fn enforce_erasures(self: Arc<Self>, job: Job<'_>) {
         let failures = &self.publisher.log().jobs;
-        let arrivals = Follower::new(self.publisher.catalog().clone(), "erased-values");
+        let arrivals = Follower::new(self.publisher.catalog.clone(), "erased-values");
         let erase_arrivals = arrivals.follow_changes(job, |changes| self.erase_values_from_arrivals(changes));
         let withdraw_outdated = Job::new(failures, "rejected successors")
             .woken_by(&self.publisher.suppressions().outdated)
@@ -363,7 +363,7 @@ impl DataSubjectService {
 
     /// Erases listed versions that arrive again, or whose legal hold has ended.
     async fn reapply_ledger_on_changes(&self, job: Job<'_>) {
-        let mut job = job.watching(self.publisher.catalog().subscribe());
+        let mut job = job.watching(self.publisher.catalog.subscribe());
         loop {
             job.wait(Next::NoticeOrAfter(RETRY_PERIOD)).await;
             job.record(cresset_tasks::block_in_place(|| self.reapply_pending_erasures()));
@@ -376,8 +376,8 @@ impl DataSubjectService {
         let key = self.hash_searched_value(value);
         let Some(after) = self.searches.get(&key) else { return Ok(()) };
 
-        let end = self.publisher.catalog().feed_head()?;
-        for page in self.publisher.catalog().changes_after(after, CHANGES_PAGE) {
+        let end = self.publisher.catalog.feed_head()?;
+        for page in self.publisher.catalog.changes_after(after, CHANGES_PAGE) {
             let page = page?;
             self.erase_values_from_arrivals(&page.items)?;
             if page.next >= end {
@@ -409,7 +409,7 @@ impl DataSubjectService {
 
     /// Withdraws the served versions of objects whose next version is stricter, but was rejected.
     fn withdraw_versions_with_rejected_successor(&self) -> Result<(), ServiceError> {
-        let store = self.publisher.store();
+        let store = &self.publisher.store;
         for (name, version) in Table::OutdatedObjects.open(store).read_range("", "", usize::MAX)? {
             if let (Ok(uuid), Ok(version)) = (ObjectUuid::parse_hyphenated(&name), version.try_into()) {
                 let reason = "a later version has a stricter marking, and cannot be published";

@@ -95,7 +95,7 @@ impl DataSubjectService {
     /// does not cover free text, so every object must be read, which can take many calls.
     pub fn search_for_value(&self, request: &SubjectFindRequest) -> Result<SubjectSearchResults, ServiceError> {
         let needle = SubjectValueMatcher::new(&request.value)?;
-        let store = self.publisher.store();
+        let store = &self.publisher.store;
         let started = Instant::now();
         request.rest.validate_replacement(&needle)?;
 
@@ -107,7 +107,7 @@ impl DataSubjectService {
             None => {
                 // This is the first step. Note the current end of the change feed, because an erasure that follows
                 // also has to cover what arrives from now on.
-                self.searches.insert(self.hash_searched_value(&request.value), self.publisher.catalog().feed_head()?);
+                self.searches.insert(self.hash_searched_value(&request.value), self.publisher.catalog.feed_head()?);
 
                 // Count the objects for the progress display, and start at the lowest UUID.
                 findings.total = Some(store.objects.object_count(usize::MAX)?);
@@ -149,7 +149,7 @@ impl DataSubjectService {
         // There is a record for each stored version, sorted by UUID. All versions of an object are searched at its
         // first record, and the others are only counted.
         let mut last_uuid = None;
-        for record in self.publisher.store().objects.objects_from(from) {
+        for record in self.publisher.store.objects.objects_from(from) {
             let uuid = record?.object.uuid;
             if last_uuid != Some(uuid) {
                 // Search at least one object, so that every call makes progress.
@@ -187,14 +187,14 @@ impl DataSubjectService {
         unreadable: &mut u64,
     ) -> Result<Vec<MatchingVersion>, ServiceError> {
         let mut hits = Vec::new();
-        for record in self.publisher.store().catalog.object_records(uuid)? {
+        for record in self.publisher.store.catalog.object_records(uuid)? {
             let is_destroyed = record.data_key.is_none();
             // Internal formats hold no personal data, but could match a short value by chance.
-            if is_destroyed || self.publisher.catalog().formats.category(&record.format) == FormatCategory::Internal {
+            if is_destroyed || self.publisher.catalog.formats.category(&record.format) == FormatCategory::Internal {
                 continue;
             }
 
-            let Some(view) = self.publisher.catalog().open_if_readable(&record.object)? else {
+            let Some(view) = self.publisher.catalog.open_if_readable(&record.object)? else {
                 *unreadable += 1;
                 continue;
             };
@@ -208,7 +208,7 @@ impl DataSubjectService {
         uuid: &ObjectUuid,
         hits: &[MatchingVersion],
     ) -> Result<bool, ServiceError> {
-        let current = self.publisher.catalog().current_version(uuid)?.live();
+        let current = self.publisher.catalog.current_version(uuid)?.live();
         Ok(current.is_some_and(|current| hits.iter().any(|hit| hit.record.object == current.object)))
     }
 
@@ -276,7 +276,7 @@ impl DataSubjectService {
     ) -> Result<BTreeSet<HubId>, ServiceError> {
         let publisher = &*self.publisher;
         // For an import, the log and the stored copy number the units differently, so they cannot be matched.
-        let is_imported = !own_hits.is_empty() && publisher.catalog().is_imported(uuid)?;
+        let is_imported = !own_hits.is_empty() && publisher.catalog.is_imported(uuid)?;
 
         let mut hubs = BTreeSet::new();
         for hit in own_hits {
@@ -304,7 +304,7 @@ impl DataSubjectService {
         let Some(hit) = hits.iter().rfind(|hit| hit.record.standing == ObjectStatus::Admitted) else {
             return Ok(false);
         };
-        let Some(view) = self.publisher.catalog().open_if_readable(&hit.record.object)? else { return Ok(false) };
+        let Some(view) = self.publisher.catalog.open_if_readable(&hit.record.object)? else { return Ok(false) };
         Ok(self.build_redacted_copy(&hit.record, &view, needle)?.is_some())
     }
 
@@ -341,7 +341,7 @@ impl DataSubjectService {
     /// Erases again the items that a restore has brought back, if the database is older than an erasure. Call it with all gateways
     /// attached, before they run.
     pub fn erase_restored_items(&self) -> Result<(), ServiceError> {
-        let store = self.publisher.store();
+        let store = &self.publisher.store;
         if !Table::RestoredValues.open(store).contains("")? {
             return Ok(());
         }
@@ -369,7 +369,7 @@ impl DataSubjectService {
         for table in tables_with(PersonalData::RowsDeleted) {
             let rows = self.find_matching_rows(table, needle)?;
             if !rows.is_empty() && visit(SubjectDataItem::new("entries of", table.declaration().name, None))? {
-                tables::commit(self.publisher.store(), rows.into_iter().map(|key| (key, None)))?;
+                tables::commit(&self.publisher.store, rows.into_iter().map(|key| (key, None)))?;
             }
         }
         Ok(())
@@ -410,7 +410,7 @@ impl DataSubjectService {
         for prefix in [plain.to_owned(), format!("private/{plain}")] {
             let mut next = Some(String::new());
             while let Some(from) = next {
-                let rows = self.publisher.store().cursors.cursors_from(&prefix, &from, PAGE + 1)?;
+                let rows = self.publisher.store.cursors.cursors_from(&prefix, &from, PAGE + 1)?;
                 next = rows.get(PAGE).map(|(name, _)| name.clone());
 
                 let hits =

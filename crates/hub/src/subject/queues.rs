@@ -44,9 +44,9 @@ fn search_and_redact_waiting(
 
         // If hubs have got the version, the erasure request decides whether its rest is republished. The contribution of a
         // next version goes whole, as its draft does.
-        let mut stored = load_own_versions(publisher.catalog(), &waiting.uuid)?;
+        let mut stored = load_own_versions(&publisher.catalog, &waiting.uuid)?;
         stored.retain(|record| record.object.version >= waiting.version || waiting.contributor().is_some());
-        let is_unshared = are_unshared_copies(publisher.catalog(), &stored)?;
+        let is_unshared = are_unshared_copies(&publisher.catalog, &stored)?;
         let rest = match document {
             Some(document) if is_unshared && !is_in_title => {
                 redact_queued_document(publisher, waiting.order.media_type.as_deref(), &document, needle)
@@ -77,7 +77,7 @@ fn search_and_delete_sightings(
     needle: &SubjectValueMatcher,
     visit: SubjectItemVisitor<'_>,
 ) -> Result<(), ServiceError> {
-    let store = publisher.store();
+    let store = &publisher.store;
     for event in store.sightings.sighted_events()? {
         for reported in sightings::load_for_event(store, &event)? {
             let is_found =

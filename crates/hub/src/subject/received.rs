@@ -57,7 +57,7 @@ impl DataSubjectService {
         // One erasure at a time. The flag under the lock says that the last one stopped halfway, so finish that
         // first.
         let mut is_unfinished = self.ledger.erasing.lock();
-        let catalog = self.publisher.catalog();
+        let catalog = &self.publisher.catalog;
         self.finish_interrupted_replacement(&mut is_unfinished)?;
 
         // Open the copy, and try to build a version without the value.
@@ -98,7 +98,7 @@ impl DataSubjectService {
     /// Repeats the replacement that a crash or an error has interrupted, if any. `is_unfinished` is the content of the ledger's lock.
     fn finish_interrupted_replacement(&self, is_unfinished: &mut bool) -> Result<(), ServiceError> {
         if *is_unfinished {
-            let store = self.publisher.store();
+            let store = &self.publisher.store;
             match store.cursors.stashed(REST)?.and_then(|stashed| decode_stashed_copy(&stashed)) {
                 Some((record, rest)) => drop(self.replace_with_redacted_copy(&record, &rest)?),
                 None => store.cursors.discard_stashed(REST)?,
@@ -112,7 +112,7 @@ impl DataSubjectService {
         // The title and observables may contain the value. They are derived again later.
         let record = ObjectRecord { title: String::new(), observables: Vec::new(), ..record.clone() };
         let front = codec::encode(&(record, ByteVec::from(rest.view.share().to_bytes())));
-        self.publisher.store().cursors.stash(REST, &[front.as_slice(), rest.payload.as_slice()].concat())
+        self.publisher.store.cursors.stash(REST, &[front.as_slice(), rest.payload.as_slice()].concat())
     }
 
     /// Destroys a copy, stores its redacted version, and empties the stash. Safe to repeat after any of these steps.
@@ -121,8 +121,8 @@ impl DataSubjectService {
         record: &ObjectRecord,
         rest: &RedactedView,
     ) -> Result<CopyErasureOutcome, ServiceError> {
-        let store = self.publisher.store();
-        let copy = rest.write_replacement_object(self.publisher.catalog(), record)?;
+        let store = &self.publisher.store;
+        let copy = rest.write_replacement_object(&self.publisher.catalog, record)?;
         // An exclusion would also cover the rest, which takes the same place.
         let destruction = self.destroy_content(record)?;
         if destruction != DestructionOutcome::Destroyed {
@@ -153,7 +153,7 @@ impl DataSubjectService {
         view: &VerifiedView,
         needle: &SubjectValueMatcher,
     ) -> Result<Option<RedactedView>, ServiceError> {
-        let catalog = self.publisher.catalog();
+        let catalog = &self.publisher.catalog;
         let uuid = &record.object.uuid;
         if record.standing != ObjectStatus::Admitted
             || self.withdrawals.find_legal_hold(uuid)?.is_some()
@@ -233,7 +233,7 @@ impl DataSubjectService {
     }
 
     fn find_catalog_record(&self, object: &ObjectRef) -> Result<Option<ObjectRecord>, ServiceError> {
-        let records = self.publisher.store().catalog.object_records(&object.uuid)?;
+        let records = self.publisher.store.catalog.object_records(&object.uuid)?;
         Ok(records.into_iter().find(|record| record.object == *object))
     }
 }

@@ -387,7 +387,7 @@ fn build_failure_with_backoff(error: &AttemptError, waited: u64, now: UnixSecond
 
 /// Serves other hubs for as long as the node runs.
 pub(crate) async fn serve_whole_views(publisher: Arc<Publisher>) {
-    publisher.network().serve_views(publisher.clone()).await;
+    publisher.network.serve_views(publisher.clone()).await;
 }
 
 impl ViewHandler for Publisher {
@@ -414,7 +414,7 @@ fn load_permitted_view(
     request: &ViewRequest,
 ) -> Result<Option<Vec<u8>>, PublishError> {
     let ViewRequest { log, index, .. } = *request;
-    if !service.membership().snapshot().may_receive(&hub) || withdrawal::is_withdrawn(service.store(), &log, index)? {
+    if !service.membership().snapshot().may_receive(&hub) || withdrawal::is_withdrawn(&service.store, &log, index)? {
         return Ok(None);
     }
     if is_log_owner(service.log(), service.me(), &log) {
@@ -425,6 +425,6 @@ fn load_permitted_view(
     if !is_log_owner(service.log(), hub, &log) {
         return Ok(None);
     }
-    let Some((uuid, version)) = find_version_at_leaf(service.store(), &log, index)? else { return Ok(None) };
-    Ok(service.catalog().load_payload_if_readable(&ObjectRef { uuid, version, log, index })?)
+    let Some((uuid, version)) = find_version_at_leaf(&service.store, &log, index)? else { return Ok(None) };
+    Ok(service.catalog.load_payload_if_readable(&ObjectRef { uuid, version, log, index })?)
 }

@@ -226,7 +226,7 @@ impl Withdrawals {
         }
 
         let Some(copy) = copy else { return Ok(None) };
-        Ok(self.publisher.catalog().load_import_record(&copy.uuid)?.map(|import| import.partner))
+        Ok(self.catalog.load_import_record(&copy.uuid)?.map(|import| import.partner))
     }
 
     pub(super) fn load_leaf_of_copy(&self, record: &ObjectRecord) -> Result<LeafRef, StoreError> {
@@ -278,7 +278,7 @@ impl Withdrawals {
         versions: &WithdrawnVersions,
     ) -> Result<Vec<(LoggedWithdrawal, ObjectRecord)>, StoreError> {
         let Some((newest, withdrawal)) = versions.values().next_back() else { return Ok(Vec::new()) };
-        let servable = self.publisher.catalog().list_servable_versions(&newest.uuid)?;
+        let servable = self.catalog.list_servable_versions(&newest.uuid)?;
 
         // A stricter version uses this class for selected views, and leaves other outdated versions alone.
         let is_selective = withdrawal.class == Class::SourceProtection;
@@ -297,7 +297,7 @@ impl Withdrawals {
     /// Whether readers get a copy of the version at a leaf, or of an earlier one. Every reader starts from the current version.
     pub(super) fn serves_version_or_earlier(&self, log: &LogId, index: LeafIndex) -> Result<bool, StoreError> {
         let Some(viewed) = self.find_version_of_view(log, index)? else { return Ok(false) };
-        let Some(served) = self.publisher.catalog().current_version(&viewed.uuid)?.live() else { return Ok(false) };
+        let Some(served) = self.catalog.current_version(&viewed.uuid)?.live() else { return Ok(false) };
 
         let is_later_release = served.object.log != *log || served.object.index > index;
         let has_returned = viewed.may_return && is_later_release && served.object.version == viewed.version;

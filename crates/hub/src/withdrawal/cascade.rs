@@ -42,7 +42,7 @@ const INPUT_UNSHARED: &str = "an input is no longer shared with this hub";
 
 /// Withdraws derived objects for as long as the node runs.
 pub async fn run_cascade_loop(service: Arc<Withdrawals>, job: Job<'_>) {
-    let job = job.watching(service.publisher.catalog().subscribe()).woken_by(&service.cascading).gathering(PAUSE);
+    let job = job.watching(service.publisher.catalog.subscribe()).woken_by(&service.cascading).gathering(PAUSE);
     job.run(Next::After(RETRY), || {
         let has_more = service.propagate_withdrawals_to_derived_objects()?;
         Ok(if has_more { Next::Now } else { Next::Notice })
@@ -123,7 +123,7 @@ impl Withdrawals {
 
     /// Checks new versions: each may restrict objects derived from it, or have an input that was withdrawn before it was signed.
     fn propagate_next_change_page(&self) -> Result<bool, ServiceError> {
-        let catalog = self.publisher.catalog();
+        let catalog = &self.catalog;
         let follower = Follower::in_table(catalog.clone(), Table::CascadePosition, "");
         follower.process_next_page(|changes| self.propagate_changes_to_derived_objects(changes))
     }
@@ -328,7 +328,7 @@ impl Withdrawals {
     ) -> Result<RaisedParts, StoreError> {
         // An input can arrive after its later versions.
         let versions = if *versions.start() == input.version { &ALL_VERSIONS } else { versions };
-        RaisedParts::from_later_versions(self.publisher.catalog(), input, versions, now)
+        RaisedParts::from_later_versions(&self.catalog, input, versions, now)
     }
 
     /// The class in which a later version of its input takes a dependent back. A mere assumption hides it, and destroys nothing.
@@ -341,7 +341,7 @@ impl Withdrawals {
             return Ok(Some(Class::SourceProtection));
         }
 
-        let catalog = self.publisher.catalog();
+        let catalog = &self.catalog;
         let now = self.log.now();
         if !raised.is_violated_by(catalog, &dependent.record, now)? {
             return Ok(None);
@@ -375,7 +375,7 @@ impl Withdrawals {
         }
 
         // A whole alert can be one unit, but its notice has no fields.
-        let view = self.publisher.catalog().open_if_readable(&copy.object)?;
+        let view = self.catalog.open_if_readable(&copy.object)?;
         Ok(view.is_some_and(|view| view.units().iter().all(|unit| unit.attributes.is_empty())))
     }
 
@@ -403,7 +403,7 @@ impl Withdrawals {
         }
 
         // A version that this hub keeps was withdrawn from some hubs only, and the author's may not be among them.
-        let versions = load_own_versions(self.publisher.catalog(), &source.uuid)?;
+        let versions = load_own_versions(&self.catalog, &source.uuid)?;
         let is_kept =
             versions.iter().any(|own| own.object.version == source.version && own.standing == ObjectStatus::Own);
         Ok(if is_kept { None } else { class })
@@ -415,7 +415,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        let catalog = self.publisher.catalog();
+        let catalog = &self.catalog;
         let current = self.store.catalog.unfiltered_current(&dependent.source.uuid)?.live();
         let Some(later) = current.filter(|copy| copy.object.version > dependent.source.version) else {
             return Ok(false);

@@ -267,7 +267,7 @@ impl Withdrawals {
         let mut envelopes = Vec::new();
         let mut targets = Vec::new();
         for record in copies {
-            let views = self.publisher.catalog().load_views_of_copy(record)?;
+            let views = self.catalog.load_views_of_copy(record)?;
             envelopes.extend(views.iter().filter_map(|view| view.envelope));
 
             // An ERASE leaf is public, and must not reveal a direct delivery.
@@ -465,13 +465,7 @@ impl Withdrawals {
 
     /// The current edition of each feed, with the hub that publishes it.
     pub fn list_current_feed_editions(&self) -> Result<Vec<(ObjectRef, HubId)>, StoreError> {
-        Ok(self
-            .publisher
-            .catalog()
-            .list_feed_candidates()?
-            .into_iter()
-            .map(|record| (record.object, record.origin))
-            .collect())
+        Ok(self.catalog.list_feed_candidates()?.into_iter().map(|record| (record.object, record.origin)).collect())
     }
 
     /// The local editions before a version that were destroyed here as outdated. Other hubs may still hold them.
@@ -480,7 +474,7 @@ impl Withdrawals {
         feed: &ObjectUuid,
         before: ObjectVersion,
     ) -> Result<Vec<ObjectRecord>, StoreError> {
-        let catalog = self.publisher.catalog();
+        let catalog = &self.catalog;
         let Some(last) = catalog.last_pruned_version(feed)? else { return Ok(Vec::new()) };
 
         let mut pruned = Vec::new();
@@ -522,7 +516,7 @@ impl Withdrawals {
         if outdated.len() >= BATCH_MIN
             && let Some(last) = outdated.last()
         {
-            self.publisher.catalog().record_pruned_version(feed, last.object.version)?;
+            self.catalog.record_pruned_version(feed, last.object.version)?;
             self.destroy_unless_held(&outdated, EraseCause::Retention)?;
         }
         Ok(())
@@ -530,7 +524,7 @@ impl Withdrawals {
 
     /// The copies of a feed's editions that are neither lost nor withdrawn, oldest first.
     fn load_edition_copies(&self, feed: &ObjectUuid) -> Result<Vec<ObjectRecord>, ServiceError> {
-        let catalog = self.publisher.catalog();
+        let catalog = &self.catalog;
         let mut copies = Vec::new();
         for record in self.store.catalog.object_records(feed)? {
             if record.is_content_lost() {

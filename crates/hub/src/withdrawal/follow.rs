@@ -321,7 +321,7 @@ impl Withdrawals {
     fn index_direct_views(&self) -> Result<bool, StoreError> {
         self.index_bindings_and_rewind_scan(Table::DirectViewsExpected.open(&self.store).list_cbor("")?)?;
 
-        let catalog = self.publisher.catalog();
+        let catalog = &self.catalog;
         Follower::in_table(catalog.clone(), Table::DirectViewPosition, "").process_next_page(|changes| {
             // Only TLP:RED objects are delivered directly.
             let mut views = Vec::new();

@@ -34,7 +34,7 @@ const fn allows_reimport(class: Class) -> bool {
 impl Withdrawals {
     /// Whether a withdrawn object is an import whose last withdrawal is not known to have been requested locally.
     pub(crate) fn is_withdrawn_by_partner(&self, uuid: &ObjectUuid) -> Result<bool, StoreError> {
-        Ok(self.publisher.catalog().is_imported(uuid)?
+        Ok(self.catalog.is_imported(uuid)?
             && self.find_record(uuid)?.is_none_or(|recall| recall.by.is_empty() || recall.by == BY_TRANSFER))
     }
 
@@ -58,9 +58,9 @@ impl Withdrawals {
         version: ObjectVersion,
         recipients: &BTreeSet<HubId>,
     ) -> Result<(), ServiceError> {
-        let mut earlier = load_own_versions(self.publisher.catalog(), uuid)?;
+        let mut earlier = load_own_versions(&self.catalog, uuid)?;
         earlier.retain(|record| record.object.version < version && record.standing == ObjectStatus::Own);
-        let mut views = self.publisher.catalog().load_views_of_copies(&earlier)?;
+        let mut views = self.catalog.load_views_of_copies(&earlier)?;
         views.retain(|view| !view.hubs.is_subset(recipients));
         if views.is_empty() {
             return Ok(());

@@ -28,6 +28,7 @@ use cresset_provenance::Store;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
+use crate::catalog::Catalog;
 use crate::log::LocalLog;
 use crate::publish::Publisher;
 use crate::serving::{Serving, strength};
@@ -52,6 +53,7 @@ pub const CLASSES: [&str; 4] = ["error", "personal-data", "source-protection", "
 pub struct Withdrawals {
     log: Arc<LocalLog>,
     store: Arc<Store>,
+    catalog: Arc<Catalog>,
     publisher: Arc<Publisher>,
     serving: Arc<Serving>,
     /// Seconds from a withdrawal to the destruction of this hub's copy.
@@ -83,7 +85,8 @@ impl Withdrawals {
     pub(crate) fn new(publisher: Arc<Publisher>, destroy_after_s: u64) -> Self {
         Self {
             log: publisher.log().clone(),
-            store: publisher.store().clone(),
+            store: publisher.store.clone(),
+            catalog: publisher.catalog.clone(),
             serving: publisher.serving.clone(),
             publisher,
             destroy_after_s,

@@ -139,18 +139,18 @@ impl Withdrawals {
 
     /// The hubs that received any version of a local object.
     pub fn list_recipient_hubs(&self, uuid: &ObjectUuid) -> Result<BTreeSet<HubId>, StoreError> {
-        let versions = load_own_versions(self.publisher.catalog(), uuid)?;
-        Ok(self.publisher.catalog().load_views_of_copies(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
+        let versions = load_own_versions(&self.catalog, uuid)?;
+        Ok(self.catalog.load_views_of_copies(&versions)?.into_iter().flat_map(|view| view.hubs).collect())
     }
 
     /// What [`Self::withdraw`] would cover. Changes nothing.
     pub fn preview_withdrawal(&self, uuid: &ObjectUuid) -> Result<LocalWithdrawalOutcome, ServiceError> {
-        let records = self.publisher.catalog().load_own_copies(uuid)?;
+        let records = self.catalog.load_own_copies(uuid)?;
         if records.is_empty() && self.publisher.review().find_waiting(uuid)?.is_empty() {
             return Err(self.not_withdrawable_error(uuid)?);
         }
 
-        let views = self.publisher.catalog().load_views_of_copies(&records)?;
+        let views = self.catalog.load_views_of_copies(&records)?;
         Ok(LocalWithdrawalOutcome::from_scope(&records, views))
     }
 
@@ -195,14 +195,14 @@ impl Withdrawals {
 
         // With the lock, a concurrent release to a new member either ends before the views are read, or finds the object
         // withdrawn. The copies are read again, because a held publish may just have been released.
-        let _object_lock = self.publisher.object_locks().lock([request.uuid].into());
+        let _object_lock = self.publisher.under_way.lock([request.uuid].into());
         let copies = self.own_copies_up_to(&request.uuid, last)?;
-        if self.publisher.catalog().is_imported(&request.uuid)? {
+        if self.catalog.is_imported(&request.uuid)? {
             self.record_reimport_rule(&copies, reimport)?;
         }
 
         // Log the withdrawal of every view, hide the local copies, and start to collect receipts.
-        let views = self.publisher.catalog().load_views_of_copies(&copies)?;
+        let views = self.catalog.load_views_of_copies(&copies)?;
         let logged = self.withdraw_views(request, &views, &copies)?;
         self.log.activity.record_write(WriteAction::Withdrew, request.uuid);
 
@@ -218,7 +218,7 @@ impl Withdrawals {
     }
 
     fn own_copies_up_to(&self, uuid: &ObjectUuid, last: ObjectVersion) -> Result<Vec<ObjectRecord>, StoreError> {
-        let mut copies = self.publisher.catalog().load_own_copies(uuid)?;
+        let mut copies = self.catalog.load_own_copies(uuid)?;
         copies.retain(|copy| copy.object.version <= last);
         Ok(copies)
     }
@@ -226,7 +226,7 @@ impl Withdrawals {
     /// Withdraws the history of a withdrawn copy that was still queued, and so had no leaf, when the copy was withdrawn.
     pub(crate) fn withdraw_belatedly_logged_history_views(&self, copy: &ObjectRecord) -> Result<(), ServiceError> {
         let Some(recall) = self.find_record(&copy.object.uuid)? else { return Ok(()) };
-        let mut views = self.publisher.catalog().load_history_views(copy)?;
+        let mut views = self.catalog.load_history_views(copy)?;
         views.retain(|view| !recall.contains_view(&view.leaf));
         if !views.is_empty() {
             let request = LocalWithdrawalRequest::new(recall.uuid, recall.class.0, &recall.reason, &recall.by);
@@ -240,7 +240,7 @@ impl Withdrawals {
         let may_return = reimport == Reimport::Allowed;
         let mut rows = Vec::new();
         for copy in copies.iter().filter(|copy| !may_return || copy.standing == ObjectStatus::Own) {
-            if self.publisher.catalog().is_reimport_allowed(&copy.object)? != may_return {
+            if self.catalog.is_reimport_allowed(&copy.object)? != may_return {
                 rows.push(
                     Table::Reimportable
                         .change(leaf_name(&copy.object.log, copy.object.index), may_return.then(Vec::new)),

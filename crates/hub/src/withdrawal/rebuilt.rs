@@ -75,8 +75,8 @@ impl Withdrawals {
 
     /// Extends the withdrawals of an own object to the copies and views that were unknown when they were logged.
     fn repeat_withdrawals_of_object(&self, uuid: &ObjectUuid) -> Result<(), ServiceError> {
-        let catalog = self.publisher.catalog();
-        let _object = self.publisher.object_locks().lock([*uuid].into());
+        let catalog = &self.catalog;
+        let _object = self.publisher.under_way.lock([*uuid].into());
         let exclusions = load_exclusions(&self.store, uuid)?;
 
         let mut by_class = BTreeMap::<_, Vec<_>>::new();
@@ -114,7 +114,7 @@ impl Withdrawals {
         uuid: &ObjectUuid,
         rebuilt: &BTreeSet<ObjectRef>,
     ) -> Result<(), ServiceError> {
-        let copies = load_own_versions(self.publisher.catalog(), uuid)?;
+        let copies = load_own_versions(&self.catalog, uuid)?;
         let versions = copies.chunk_by(|one, other| one.object.version == other.object.version);
 
         for (earlier, later) in versions.clone().zip(versions.skip(1)) {
@@ -165,7 +165,7 @@ impl Withdrawals {
             return Ok(false);
         }
 
-        lineage::store_sources(self.publisher.catalog(), derived.uuid, derived.version, sources.clone())?;
+        lineage::store_sources(&self.catalog, derived.uuid, derived.version, sources.clone())?;
 
         // Delete those rows, and queue a check of each input: it may have been withdrawn or restricted while the
         // link was missing.

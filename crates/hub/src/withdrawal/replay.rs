@@ -66,8 +66,8 @@ impl Withdrawals {
 
         for ReplayedRequest { request, at, withdrawn_leaves } in requests.into_values() {
             // Hide and register the views of a logged request that the register does not have yet.
-            let records = load_own_versions(self.publisher.catalog(), &request.uuid)?;
-            let mut views = self.publisher.catalog().load_views_of_copies(&records)?;
+            let records = load_own_versions(&self.catalog, &request.uuid)?;
+            let mut views = self.catalog.load_views_of_copies(&records)?;
             views.retain(|view| withdrawn_leaves.contains(&(view.leaf.log, view.leaf.index)));
 
             let remaining = self.exclude_withdrawn_views(&request, views)?;
@@ -88,7 +88,7 @@ impl Withdrawals {
         at: UnixSeconds,
     ) -> Result<(), StoreError> {
         let Some(last) = views.iter().map(|view| view.version).max() else { return Ok(()) };
-        let records = load_own_versions(self.publisher.catalog(), &request.uuid)?;
+        let records = load_own_versions(&self.catalog, &request.uuid)?;
         let (covered, later): (Vec<_>, Vec<_>) = records.into_iter().partition(|record| record.object.version <= last);
 
         if request.class != Class::SourceProtection {

@@ -242,7 +242,7 @@ impl Withdrawals {
 /// Logs what is missing, for as long as the node runs.
 pub(crate) async fn run_supersession_logging_loop(service: Arc<Withdrawals>, job: Job<'_>) {
     let retry = Next::After(RETRY_PERIOD);
-    job.woken_by(service.publisher.supersession_signal())
+    job.woken_by(&service.publisher.superseding)
         .run(retry, || Ok(if service.log_supersessions()? { Next::Notice } else { retry }))
         .await;
 }

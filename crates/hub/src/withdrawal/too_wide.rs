@@ -32,7 +32,7 @@ enum Confirmation {
 
 /// Examines each local version as it is stored, for as long as the node runs.
 pub async fn run_overshare_withdrawal_loop(service: Arc<Withdrawals>, job: Job<'_>) {
-    let job = job.watching(service.publisher.catalog().subscribe()).gathering(PAUSE);
+    let job = job.watching(service.publisher.catalog.subscribe()).gathering(PAUSE);
     job.run(Next::After(RETRY), || {
         let has_more = service.withdraw_overshared_in_next_page()?;
         Ok(if has_more { Next::Now } else { Next::Notice })
@@ -43,7 +43,7 @@ pub async fn run_overshare_withdrawal_loop(service: Arc<Withdrawals>, job: Job<'
 impl Withdrawals {
     /// Processes one page of the change feed, and returns whether more remain.
     pub(crate) fn withdraw_overshared_in_next_page(&self) -> Result<bool, ServiceError> {
-        let catalog = self.publisher.catalog();
+        let catalog = &self.catalog;
         let follower = Follower::in_table(catalog.clone(), Table::StricterPosition, "");
         // Versions published before the upgrade must not be withdrawn without the operator's knowledge.
         if follower.load_position()?.is_none() {
@@ -63,7 +63,7 @@ impl Withdrawals {
     pub fn confirm_overshare_withdrawals(&self) -> Result<Vec<ObjectUuid>, ServiceError> {
         let objects = self.publisher.list_unconfirmed_withdrawals()?;
         for uuid in &objects {
-            if let Some(record) = self.publisher.catalog().current_version(uuid)?.live() {
+            if let Some(record) = self.catalog.current_version(uuid)?.live() {
                 self.withdraw_from_excluded_hubs(&record, Confirmation::Given)?;
             }
         }
@@ -86,7 +86,7 @@ impl Withdrawals {
     fn withdraw_from_excluded_hubs(&self, new: &ObjectRecord, confirmation: Confirmation) -> Result<(), ServiceError> {
         let uuid = new.object.uuid;
         let version = new.object.version;
-        let catalog = self.publisher.catalog();
+        let catalog = &self.catalog;
         let earlier = narrowing::find_earlier_versions(catalog, &uuid, version)?;
         if earlier.is_empty() {
             return Ok(());
@@ -154,7 +154,7 @@ impl Withdrawals {
         earlier: &[ObjectRecord],
         excluded: &BTreeSet<HubId>,
     ) -> Result<Vec<ReleasedView>, ServiceError> {
-        let catalog = self.publisher.catalog();
+        let catalog = &self.catalog;
         let mut views = catalog.load_views_of_copies(earlier)?;
         let pruned = catalog.load_views_of_copies(&self.list_pruned_editions(&new.object.uuid, new.object.version)?)?;
         views.extend(pruned.into_iter().filter(|view| view.envelope.is_some()));
