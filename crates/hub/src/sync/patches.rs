@@ -272,8 +272,8 @@ async fn fetch_whole_view(sync: &Replicator, request: &ViewRequest) -> Result<Ze
         Some(hub) if hub.status.in_standing() => hub.id,
         _ => return Err(AttemptError::Refused),
     };
-    let mut peers = sync.network.peers();
-    peers.retain(|peer| !peer.limited && (peer.hub == origin || origin == sync.me));
+    let mut peers = sync.network.full_peers();
+    peers.retain(|peer| peer.hub == origin || origin == sync.me);
 
     let mut failure = AttemptError::NotConnected;
     for peer in peers {

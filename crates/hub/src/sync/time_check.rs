@@ -55,13 +55,7 @@ pub(crate) async fn run_time_checks(sync: Arc<Replicator>, mut job: Job<'_>) {
 
 /// The time of each connected hub, or `None` if it does not answer.
 async fn fetch_peer_times(sync: &Replicator) -> Vec<Option<UnixSeconds>> {
-    let mut requests = Vec::new();
-    for peer in sync.network.peers() {
-        if !peer.limited {
-            requests.push(sync.network.fetch_time(peer.hub, &sync.log.clock));
-        }
-    }
-
+    let requests = sync.network.full_peers().into_iter().map(|peer| sync.network.fetch_time(peer.hub, &sync.log.clock));
     join_all(requests).await.into_iter().map(Result::ok).collect()
 }
 

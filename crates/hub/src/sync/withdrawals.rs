@@ -158,7 +158,7 @@ async fn wait_for_mirrors(sync: &Replicator, max_wait: Duration, deadline: Insta
 
     while Instant::now() < deadline.min(last_progress + max_wait) {
         // Ask the connected peers that have not answered yet, and keep the largest size reported for each log.
-        let peers = sync.network.peers().into_iter().filter(|peer| !peer.limited && unanswered.contains(&peer.hub));
+        let peers = sync.network.full_peers().into_iter().filter(|peer| unanswered.contains(&peer.hub));
         let comparisons = peers.map(|peer| async move {
             (peer.hub, tokio::time::timeout(COMPARISON_TIMEOUT, heads::find_differing_peer_heads(sync, peer.hub)).await)
         });
