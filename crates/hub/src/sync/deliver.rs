@@ -96,6 +96,10 @@ pub async fn run_outbox_loop(sync: Arc<Replicator>, job: Job<'_>) {
 
 /// The connected hubs for which something waits. After an error, the hub's sender finds and reports it.
 fn list_connected_addressees(sync: &Replicator) -> BTreeSet<HubId> {
+    if matches!(sync.store.queues.delivery_count(1), Ok(0)) {
+        return BTreeSet::new();
+    }
+
     let hubs = sync.network.full_peers().into_iter().map(|peer| peer.hub);
     hubs.filter(|hub| !sync.store.queues.deliveries_to(hub, 1).is_ok_and(|queued| queued.is_empty())).collect()
 }
