@@ -30,8 +30,8 @@ pub(crate) async fn track_clock_offsets(network: NetworkHandle, clock: Clock) {
         });
 
         let mut measurements = Vec::new();
-        for peer in network.full_peers() {
-            if !last_requests.contains_key(&peer.hub) {
+        for peer in network.peers() {
+            if !peer.limited && !last_requests.contains_key(&peer.hub) {
                 last_requests.insert(peer.hub, Instant::now());
                 measurements.push(network.fetch_time(peer.hub, &clock));
             }
