@@ -297,7 +297,7 @@ async fn the_feed_is_paged_in_both_directions_and_resumed_from_a_stored_position
     let mut seen = Vec::new();
     let has_more = follower.process_next_page(|changes| {
         seen = numbers(changes);
-        Ok(())
+        Ok::<_, crate::error::ServiceError>(())
     });
     assert!(!has_more.unwrap());
     assert_eq!(seen, [3]);

@@ -366,7 +366,7 @@ fn withdraw_batches_of_deleted_sightings(service: &SightingService, due: &[Sight
 
 /// Deletes the sightings that another hub has sent in a batch which it has since withdrawn.
 pub(super) fn remove_sightings_of_withdrawn_batches(service: &SightingService) -> Result<(), ServiceError> {
-    let handle = |changes: &[Change]| {
+    let handle = |changes: &[Change]| -> Result<(), ServiceError> {
         for Change { record, .. } in changes {
             if record.format == SIGHTINGS_MEDIA_TYPE && record.origin != service.me {
                 remove_sightings_of_batch(service, record)?;

@@ -19,7 +19,7 @@ use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
 use cresset_provenance::objects::{ObjectRecord, ObjectRef};
 
-use crate::catalog::{self, ChangeKind, Cursor, Follower, Query};
+use crate::catalog::{self, Change, ChangeKind, Cursor, Follower, Query};
 use crate::error::{ErrorKind, ServiceError};
 use crate::jobs::Job;
 use crate::order::PublishParameters;
