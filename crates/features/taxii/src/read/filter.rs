@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cresset_gateway::HttpError;
+use cresset_hub::access::SearchTerm;
 use cresset_protocol::object::marking::Tlp;
 use jiff::Timestamp;
 use serde_json::Value;
@@ -19,6 +20,30 @@ const LIMIT_DEFAULT: usize = 1_000;
 const LIMIT_MAX: usize = 10_000;
 /// Maximum total number of values in `match` parameters.
 const VALUES_MAX: usize = 1_000;
+
+/// The standard observables that have a `value`.
+const VALUE_TYPES: [&str; 6] = ["domain-name", "email-addr", "ipv4-addr", "ipv6-addr", "mac-addr", "url"];
+/// Every type that [`to_stix`](cresset_interop::convert::to_stix) makes from another format.
+const CONVERTED_TYPES: [&str; 18] = [
+    "autonomous-system",
+    "domain-name",
+    "email-addr",
+    "extension-definition",
+    "file",
+    "grouping",
+    "identity",
+    "indicator",
+    "ipv4-addr",
+    "ipv6-addr",
+    "marking-definition",
+    "mutex",
+    "note",
+    "observed-data",
+    "report",
+    "url",
+    "windows-registry-key",
+    "x-misp-attribute",
+];
 
 /// `match[version]`
 #[derive(Clone, Debug, Default)]
@@ -159,6 +184,33 @@ impl TaxiiFilter {
 
         let upgraded = if self.upgrades_to_2_1 && self.properties.values > 0 { upgrade_object(object) } else { None };
         self.properties.matches(upgraded.as_ref().unwrap_or(object))
+    }
+
+    /// Groups of index terms. A document has a matching object only if it has a term of each group. `None` if no such
+    /// document can match.
+    pub(super) fn to_index_terms(&self, is_stix: bool) -> Option<Vec<Vec<SearchTerm>>> {
+        let is_wanted = |name: &&str| self.types.is_empty() || self.types.contains(*name);
+        if !is_stix && !CONVERTED_TYPES.iter().any(is_wanted) {
+            return None;
+        }
+
+        // Marking definitions may be added when a document is served, so the index cannot rule them out.
+        let mut terms = Vec::new();
+        if is_stix && !is_wanted(&"marking-definition") {
+            terms.push(self.types.iter().cloned().map(SearchTerm::Type).collect());
+        }
+
+        // The index lacks the `value` of custom objects, which only STIX documents have.
+        let are_standard = !self.types.is_empty() && self.types.iter().all(|name| VALUE_TYPES.contains(&name.as_str()));
+        let values = self.properties.conditions.get(&(MatchProperty::TopLevel("value"), Comparison::Equal));
+        if let Some(values) = values.filter(|_| !is_stix || are_standard) {
+            let to_term = |value: &Operand| match value {
+                Operand::Text(text) => Some(SearchTerm::Exact(text.clone())),
+                _ => None,
+            };
+            terms.push(values.iter().filter_map(to_term).collect());
+        }
+        Some(terms)
     }
 
     /// Like [`Self::accepts`] for an ending, which lacks the properties by which the client has selected the object.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cresset_gateway::endings::{ClientCopy, CurrentView, Location, Notice, ServedElement};
-use cresset_hub::access::{AccessAction, ObjectHandle, Query, SearchTerm};
+use cresset_hub::access::{AccessAction, ObjectHandle, Query};
+use cresset_interop::stix::STIX_MEDIA_TYPE;
 use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::Tlp;
 use cresset_provenance::StoreError;
@@ -25,6 +26,9 @@ use crate::time::UnixMicros;
 const PAGE_TIME_MAX: Duration = Duration::from_secs(20);
 /// The least number of ids that are looked up together.
 const LOOKUPS_MIN: usize = 16;
+
+/// With more candidates in the index, a page follows the timeline, because it would otherwise sort them all.
+const CANDIDATES_MAX: usize = 256;
 /// Minimum page size for prefetching. Clients that request smaller pages may not continue.
 const READ_AHEAD_LIMIT_MIN: usize = 100;
 /// Documents to prefetch. Opening one takes about twice as long as serving it.
@@ -111,32 +115,58 @@ impl StixReadSession<'_> {
     }
 
     fn fill_page_from_timeline(&mut self, search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
-        let mut after = search.filter.after;
-        loop {
-            let slots = self.library.timeline.load_slots_after(after)?;
-            let Some(last) = slots.last() else { return Ok(()) };
-            if self.reader.is_cancelled() {
-                return Ok(());
-            }
+        if let Some(slots) = self.find_few_candidate_slots(search.filter)? {
+            return self.fill_page_from_slots(&slots, search);
+        }
 
+        let mut after = search.filter.after;
+        while search.page.next.is_none() && !self.reader.is_cancelled() {
+            let slots = self.library.timeline.load_slots_after(after)?;
+            let Some(last) = slots.last() else { break };
             after = last.last;
-            for (number, slot) in slots.iter().enumerate() {
-                let Some(holder) = self.find_visible_document(*slot)? else { continue };
-                if self.may_contain_requested_types(&holder, search.filter)? {
-                    self.fill_page_from_document(&holder, search)?;
-                }
-                if search.page.next.is_some() {
-                    return self.plan_prefetch(slots.get(number + 1..).unwrap_or_default(), search);
-                }
+            self.fill_page_from_slots(&slots, search)?;
+        }
+        Ok(())
+    }
+
+    /// The slots of all documents that may match, in order. `None` unless the index narrows them down to a few.
+    fn find_few_candidate_slots(&self, filter: &TaxiiFilter) -> Result<Option<Vec<TimelineSlot>>, StoreError> {
+        let converted = filter.to_index_terms(false).map(|terms| Query { terms, ..Query::default() });
+        if converted.as_ref().is_some_and(|query| query.terms.is_empty()) {
+            return Ok(None);
+        }
+        let format = Some(STIX_MEDIA_TYPE.to_owned());
+        let stix = filter.to_index_terms(true).map(|terms| Query { terms, format, ..Query::default() });
+
+        let candidates = stix.iter().chain(&converted).flat_map(|query| self.reader.scan_candidates(query));
+        let candidates = candidates.take(CANDIDATES_MAX + 1).collect::<Result<Vec<_>, _>>()?;
+        if candidates.len() > CANDIDATES_MAX || self.reader.is_cancelled() {
+            return Ok(None);
+        }
+
+        let mut slots = BTreeMap::new();
+        for handle in candidates {
+            slots.extend(self.library.timeline.load_slot(&handle.object.uuid)?.map(|slot| (slot.last, slot)));
+        }
+        Ok(Some(slots.into_values().filter(|slot| slot.last > filter.after).collect()))
+    }
+
+    fn fill_page_from_slots(&mut self, slots: &[TimelineSlot], search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
+        for (number, slot) in slots.iter().enumerate() {
+            let Some(holder) = self.find_candidate_document(*slot, search.filter)? else { continue };
+            self.fill_page_from_document(&holder, search)?;
+            if search.page.next.is_some() {
+                return self.plan_prefetch(slots.get(number + 1..).unwrap_or_default(), search);
             }
         }
+        Ok(())
     }
 
     fn plan_prefetch(&self, following: &[TimelineSlot], search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         let count = if search.filter.limit >= READ_AHEAD_LIMIT_MIN { READ_AHEAD_DOCUMENTS } else { 0 };
         for slot in following.iter().take(count) {
-            let Some(holder) = self.find_visible_document(*slot)? else { continue };
-            if self.should_prefetch(&holder)? && self.may_contain_requested_types(&holder, search.filter)? {
+            let Some(holder) = self.find_candidate_document(*slot, search.filter)? else { continue };
+            if self.should_prefetch(&holder)? {
                 search.page.to_prefetch.push(*slot);
             }
         }
@@ -186,20 +216,18 @@ impl StixReadSession<'_> {
         Ok(selected)
     }
 
-    /// Checks the index, to avoid opening a STIX document that has none of the requested types.
-    fn may_contain_requested_types(&self, holder: &VisibleDocument, filter: &TaxiiFilter) -> Result<bool, StoreError> {
-        // Marking definitions may be added when a document is served, so the index cannot rule them out.
-        if filter.types.is_empty() || !holder.slot.is_stix || filter.types.contains("marking-definition") {
-            return Ok(true);
+    /// The visible document of a slot, unless the index shows that opening it would be in vain.
+    fn find_candidate_document(
+        &self,
+        slot: TimelineSlot,
+        filter: &TaxiiFilter,
+    ) -> Result<Option<VisibleDocument>, StoreError> {
+        let Some(terms) = filter.to_index_terms(slot.is_stix) else { return Ok(None) };
+        let query = Query { terms, uuids: slot.document..=slot.document, ..Query::default() };
+        if !query.terms.is_empty() && self.reader.scan_candidates(&query).next().transpose()?.is_none() {
+            return Ok(None);
         }
-        let terms = vec![filter.types.iter().cloned().map(SearchTerm::Type).collect()];
-        let uuid = holder.slot.document;
-        Ok(self
-            .reader
-            .scan_candidates(&Query { terms, uuids: uuid..=uuid, ..Query::default() })
-            .next()
-            .transpose()?
-            .is_some())
+        self.find_visible_document(slot)
     }
 
     /// Remembers the generated ids in a served object (its own and its references), so that the account can look them up.

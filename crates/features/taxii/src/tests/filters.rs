@@ -84,3 +84,53 @@ async fn an_invalid_value_is_refused_and_an_unknown_field_is_ignored() {
         assert!(reply.text().contains(&format!("`match[{field}]`")), "{}", reply.text());
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_index_rules_out_no_object_that_matches_a_type_or_value() {
+    let bench = Bench::start().await;
+    let values = [
+        ("AS", "64500"),
+        ("domain", "Evil.example"),
+        ("email-src", "boss@evil.example"),
+        ("md5", MD5),
+        ("ip-dst", "203.0.113.9"),
+        ("ip-dst", "2001:DB8::0:9"),
+        ("mutex", "lock"),
+        ("url", "https://evil.example/Login"),
+        ("regkey", "HKEY_USERS\\x"),
+        ("text", "x"),
+    ];
+    let mut attributes =
+        Vec::from_iter(values.map(
+            |(kind, value)| json!({ "type": kind, "category": "Network activity", "value": value, "to_ids": false }),
+        ));
+    attributes.push(json!({ "type": "domain", "value": "worse.example", "to_ids": true }));
+    let event = json!({ "Event": {
+        "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "info": "x",
+        "Tag": [{ "name": "tlp:green" }], "Attribute": attributes,
+    } });
+    bench.hub.publish(cresset_interop::misp::MISP_MEDIA_TYPE, event.to_string()).await;
+    let observable = |kind: &str, value: &str| {
+        json!({
+            "type": kind, "spec_version": "2.1", "id": FILE.replace("file", kind), "value": value, "object_marking_refs": [GREEN],
+        })
+    };
+    bench.add(&[observable("domain-name", "evil.example")]).await;
+    bench.add(&[observable("x-ticket", "a17")]).await;
+
+    let all = bench.get(&bench.writer, "objects/").await;
+    let all = all["objects"].as_array().unwrap();
+    assert!(all.len() > values.len());
+    for object in all {
+        let kind = format!("match[type]={}", object["type"].as_str().unwrap());
+        let value = object["value"].as_str().map(|value| format!("match[value]={value}"));
+        let both = value.as_ref().map(|value| format!("{kind}&{value}"));
+        for query in [Some(kind), value, both].into_iter().flatten() {
+            let found = bench.get(&bench.writer, &format!("objects/?{query}")).await;
+            assert!(column(&found["objects"], "id").iter().any(|id| object["id"] == *id), "{query}");
+        }
+    }
+    for query in ["match[type]=malware", "match[value]=absent.example"] {
+        assert_eq!(bench.get(&bench.writer, &format!("objects/?{query}")).await, json!({ "more": false }));
+    }
+}
