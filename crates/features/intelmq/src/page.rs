@@ -10,14 +10,18 @@ use cresset_hub::detection::{DetectionDecision, ExclusionReason, IndicatorAssess
 use cresset_interop::indicator::Indicator;
 use cresset_interop::intelmq::{INTELMQ_MEDIA_TYPE, export_identified};
 use cresset_policy::ExportSurface;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::ObjectKind;
+use cresset_provenance::catalog::Cursor;
 
 /// The channel for which policy filters IntelMQ events.
 pub(crate) const OUTPUT: OutputTarget = OutputTarget::for_machine(ExportSurface::Intelmq, CarriedMarkings::Exercise);
 /// A page ends once it reaches this size.
 const PAGE_BYTES_MAX: usize = 24 << 20;
 const PAGE_OBJECTS_MAX: usize = 5_000;
+
+/// The number of changes that are read at a time, backwards from the start of `last`.
+const LOOK_BACK_CHANGES: usize = 32;
 
 /// A position in the event stream. Clients see its string form as the cursor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -94,6 +98,7 @@ impl IntelMqPager<'_> {
 
     /// Up to `limit` events after a position. `None` if the position is invalid.
     pub(crate) fn read_page(&self, from: &EventStreamPosition, limit: usize) -> Result<Option<IntelMqPage>, HttpError> {
+        let from = self.skip_old_objects(from)?.unwrap_or_else(|| from.clone());
         let Some(objects) = self.reader.list_stored_after(from.after.as_deref())? else { return Ok(None) };
         let mut page = IntelMqPage { next: from.clone(), ..IntelMqPage::default() };
         let mut opened = 0;
@@ -110,6 +115,30 @@ impl IntelMqPager<'_> {
             page.next = EventStreamPosition { after: Some(cursor), within: None };
         }
         Ok(Some(page))
+    }
+
+    /// The position after the last visible object that is too old, if that is beyond `from`. The client may get it as its
+    /// cursor, so it must not be that of a hidden object.
+    fn skip_old_objects(&self, from: &EventStreamPosition) -> Result<Option<EventStreamPosition>, HttpError> {
+        let access = &self.context.access;
+        let position = from.after.as_deref().map_or(Ok(Some(Cursor::START)), |text| access.decode_cursor(text))?;
+        let Some(position) = position.filter(|_| self.since > 0) else { return Ok(None) };
+
+        let start = access.cursor_at(UnixSeconds(access.find_search_start(UnixSeconds(self.since))))?;
+        for changes in access.changes_after(start, LOOK_BACK_CHANGES).newest_first() {
+            for (cursor, handle) in changes?.into_stored_versions() {
+                if cursor <= position {
+                    return Ok(None);
+                }
+                let current = self.reader.current_handle(&handle.object.uuid)?;
+                if let Some(current) = current.filter(|current| current.object == handle.object)
+                    && self.reader.resolve_visibility(&current)?.grant().is_some()
+                {
+                    return Ok(Some(EventStreamPosition { after: Some(access.encode_cursor(cursor)?), within: None }));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Adds the events of an object that were not sent yet; `false` if some are left.

@@ -230,6 +230,10 @@ async fn a_cursor_repeats_nothing_and_a_consumer_repeats_its_last_response() {
     hub.post("", scanner(6)).await;
     hub.release().await;
     assert_eq!(ports(&hub.get("?last=30s").await), [6]);
+    hub.test.hub.pass(60);
+    let skipped = hub.get("?last=1s").await;
+    assert_eq!(skipped.text(), "");
+    assert_eq!(skipped.header("x-next-cursor"), hub.get("").await.header("x-next-cursor"), "old events are passed");
     let hub = hub.restart().await;
     assert_eq!(ports(&hub.get("?consumer=a").await), [6]);
     for query in [
