@@ -83,6 +83,14 @@ impl IndexSelection {
     }
 }
 
+impl super::TagCriteria {
+    /// The events that may have a matching tag.
+    pub fn selection(&self) -> IndexSelection {
+        let required = collect_required_feature_sets(&[&Some(self.0.clone())], index_keys_for_tag);
+        IndexSelection { required, ..IndexSelection::default() }
+    }
+}
+
 impl SearchCriteria {
     /// The conditions of this search that an index can evaluate.
     pub fn selection(&self) -> IndexSelection {

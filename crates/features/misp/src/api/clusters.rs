@@ -11,7 +11,7 @@ use axum::extract::{OriginalUri, Path, State};
 use axum::http::HeaderMap;
 use cresset_gateway::Caller;
 use cresset_interop::misp::served::{ElementKind, EventName, Fields, is_true};
-use cresset_misp_events::{CustomCluster, Galaxies, IndexSelection, Revision, WithClusters};
+use cresset_misp_events::{CustomCluster, Galaxies, IndexFeature, IndexSelection, Revision, WithClusters};
 use cresset_policy::ClientKind;
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Value, json};
@@ -391,7 +391,9 @@ pub(super) async fn view_galaxy(State(api): Api, caller: Caller, Path(name): Pat
 
 async fn collect_galaxies(api: Arc<ApiState>, caller: Caller, mut galaxies: Galaxies) -> Result<Galaxies> {
     let gathered = api.read_bulk(&caller, move |reader| {
-        reader.for_each_index_entry(&IndexSelection::default(), &mut |handle, entry| {
+        // Most events have only a galaxy's tags, and need not be opened.
+        let selection = IndexSelection::any_of([IndexFeature::Type("galaxy".to_owned())]);
+        reader.for_each_index_entry(&selection, &mut |handle, entry| {
             if entry.has_galaxies()
                 && let Some(event) = reader.load_content(handle)?
             {

@@ -37,7 +37,7 @@ struct TagUsage {
 /// Tags in use on anything visible.
 #[utoipa::path(get, path = "/tags/index", tag = "Tags", responses((status = 200, description = "Tags with their usage counts.", body = schemas::TagListResponse)))]
 pub(super) async fn list_visible_tags(State(api): Api, caller: Caller) -> JsonResult {
-    let tags = count_visible_tags(api, caller).await?;
+    let tags = count_visible_tags(&api, caller, IndexSelection::default()).await?;
     Ok(Json(json!({ "Tag": tags.iter().map(tag_to_json).collect::<Vec<Value>>() })))
 }
 
@@ -51,7 +51,7 @@ pub(super) async fn list_visible_tags(State(api): Api, caller: Caller) -> JsonRe
 )]
 pub(super) async fn search(State(api): Api, caller: Caller, params: MispParams) -> Result<Json<Vec<Value>>> {
     let sought = TagCriteria::read(&params.fields)?;
-    let tags = count_visible_tags(api, caller).await?;
+    let tags = count_visible_tags(&api, caller, sought.selection()).await?;
     let found = tags.iter().filter(|((name, _), _)| sought.accept(name));
     Ok(Json(found.map(|tag| json!({ "Tag": tag_to_json(tag) })).collect()))
 }
@@ -100,11 +100,15 @@ pub(super) async fn list_sync_filter_choices(State(api): Api, caller: Caller) ->
     names.await.map(Json)
 }
 
-/// Name and colour of each visible tag, with its uses.
-async fn count_visible_tags(api: Arc<ApiState>, caller: Caller) -> Result<BTreeMap<(String, String), TagUsage>> {
-    let tags = api.read_bulk(&caller, |reader| {
+/// Name and colour of each tag in the visible events that may match `selection`, with its uses.
+async fn count_visible_tags(
+    api: &ApiState,
+    caller: Caller,
+    selection: IndexSelection,
+) -> Result<BTreeMap<(String, String), TagUsage>> {
+    let tags = api.read_bulk(&caller, move |reader| {
         let mut tags = BTreeMap::<(String, String), TagUsage>::new();
-        reader.for_each_index_entry(&IndexSelection::default(), &mut |_, entry| {
+        reader.for_each_index_entry(&selection, &mut |_, entry| {
             entry.event_tags().for_each(|tag| tags.entry(tag).or_default().events += 1);
             for (tag, count) in entry.attribute_tags() {
                 tags.entry(tag.clone()).or_default().attributes += count;
@@ -167,7 +171,7 @@ async fn collect_visible_tag_names(api: &Arc<ApiState>, caller: Caller) -> Resul
     if api.taxonomies.is_empty() {
         return Ok(BTreeSet::new());
     }
-    Ok(count_visible_tags(api.clone(), caller).await?.into_keys().map(|(name, _)| name).collect())
+    Ok(count_visible_tags(api, caller, IndexSelection::default()).await?.into_keys().map(|(name, _)| name).collect())
 }
 
 /// Ample for a tag and a UUID.
