@@ -6,7 +6,7 @@
 //! The result depends only on the objects that an account sees and on the stored decisions. Hidden objects and restarts
 //! therefore do not affect a list, and no value is served before it is counted.
 
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, Weak};
 
 use cresset_gateway::GatewayContext;
@@ -92,20 +92,60 @@ impl ViewRefreshInputs<'_> {
         Ok((object, disputed))
     }
 
-    /// Applies the guard and the growth limits.
+    /// Applies the guard and the growth limit to the `unsettled` objects of one source.
     pub(super) fn mark_benign_and_limit_growth(
         &self,
         parts: &mut BTreeMap<ObjectUuid, BlockListObject>,
+        hub: &HubId,
+        unsettled: &BTreeSet<ObjectUuid>,
     ) -> Result<(), StoreError> {
-        let mut by_source = BTreeMap::<HubId, Vec<&mut BlockListObject>>::new();
-        for part in parts.values_mut() {
+        let source = self.decisions.resolve_source_decisions(hub);
+        let mut undecided_values = 0;
+        for uuid in unsettled {
+            let Some(part) = parts.get_mut(uuid) else { continue };
             part.benign = part.table.get_or_compute_benign_rows(&self.guard);
-            by_source.entry(part.origin).or_default().push(part);
+            part.listing_status = ListingStatus::Listed;
+            if source.is_rejected(uuid, part.stored) {
+                self.refresh_accepted_baseline(part, &source)?;
+                part.listing_status = ListingStatus::Rejected;
+            } else if part.stored > source.accepted_until {
+                undecided_values += part.count_non_benign_rows();
+            }
         }
 
-        for (hub, parts) in by_source {
-            let source = self.decisions.resolve_source_decisions(&hub);
-            apply_growth_limit(parts, &source, |part| self.refresh_accepted_baseline(part, &source))?;
+        // Skip the costly comparison if the source is within its limit even when every value counts as new.
+        if undecided_values <= source.limit.unwrap_or(GROWTH_LIMIT_MIN) {
+            return Ok(());
+        }
+        self.apply_growth_limit(parts.values_mut().filter(|part| part.origin == *hub), &source)
+    }
+
+    /// Keeps one source from flooding the block lists, for example after a faulty import: those of its `objects` that
+    /// exceed the daily limit of new values wait for an operator.
+    fn apply_growth_limit<'p>(
+        &self,
+        objects: impl Iterator<Item = &'p mut BlockListObject>,
+        source: &SourceDecisions,
+    ) -> Result<(), StoreError> {
+        let mut accepted = Vec::<&BlockListObject>::new();
+        let mut undecided = Vec::new();
+        for object in objects.filter(|object| object.listing_status != ListingStatus::Rejected) {
+            if object.stored <= source.accepted_until {
+                accepted.push(object);
+            } else if object.count_non_benign_rows() > 0 {
+                // An edited object counts only with the values that its last accepted version lacks.
+                self.refresh_accepted_baseline(object, source)?;
+                undecided.push(object);
+            }
+        }
+
+        // Admit the objects in queue order. Those that do not fit within the limit must wait.
+        undecided.sort_by_key(|object| object.queue_position());
+        let unrejected = accepted.iter().copied().chain(undecided.iter().map(|object| &**object));
+        let daily_limit = compute_daily_limit(unrejected, source);
+        let statuses = assign_statuses_within_growth_limit(&accepted, &undecided, daily_limit);
+        for (object, status) in undecided.into_iter().zip(statuses) {
+            object.listing_status = status;
         }
         Ok(())
     }
@@ -300,53 +340,6 @@ pub(super) const GROWTH_LIMIT_MIN: usize = 10_000;
 /// A large source may add its accepted value count divided by this. Only TLP:CLEAR and TLP:GREEN values count, so that all accounts
 /// get about the same limit.
 const GROWTH_LIMIT_DIVISOR: usize = 2;
-
-/// Keeps one source (a publishing hub) from flooding the block lists, for example after a faulty import. Marks each
-/// of its `objects` as listed, rejected, or waiting for an operator because it exceeds the daily limit of new
-/// values. `decisions` is what operators have accepted or rejected so far. `find_base` loads an object's last
-/// accepted version into [`BlockListObject::base`].
-fn apply_growth_limit(
-    objects: Vec<&mut BlockListObject>,
-    decisions: &SourceDecisions,
-    find_base: impl Fn(&mut BlockListObject) -> Result<(), StoreError>,
-) -> Result<(), StoreError> {
-    // Apply the stored decisions. Only the objects that none of them covers count as growth.
-    let mut accepted = Vec::<&BlockListObject>::new();
-    let mut undecided = Vec::<&mut BlockListObject>::new();
-    for object in objects {
-        object.listing_status = ListingStatus::Listed;
-        if decisions.is_rejected(&object.table.object.uuid, object.stored) {
-            find_base(object)?;
-            object.listing_status = ListingStatus::Rejected;
-        } else if object.stored <= decisions.accepted_until {
-            accepted.push(object);
-        } else if object.count_non_benign_rows() > 0 {
-            undecided.push(object);
-        }
-    }
-
-    // Skip the costly comparison if the source is within its limit even when every value counts as new.
-    let undecided_values: usize = undecided.iter().map(|object| object.count_non_benign_rows()).sum();
-    if undecided_values <= decisions.limit.unwrap_or(GROWTH_LIMIT_MIN) {
-        return Ok(());
-    }
-
-    // An edited object counts only with the values that its last accepted version lacks.
-    for object in &mut undecided {
-        find_base(object)?;
-    }
-
-    // Admit the objects in queue order. Those that do not fit within the limit must wait.
-    undecided.sort_by_key(|object| object.queue_position());
-    let unrejected = accepted.iter().copied().chain(undecided.iter().map(|object| &**object));
-    let daily_limit = compute_daily_limit(unrejected, decisions);
-
-    let statuses = assign_statuses_within_growth_limit(&accepted, &undecided, daily_limit);
-    for (object, status) in undecided.into_iter().zip(statuses) {
-        object.listing_status = status;
-    }
-    Ok(())
-}
 
 /// Returns how many new values a source may add within the window. Duplicate values count once.
 pub(super) fn compute_daily_limit<'a>(

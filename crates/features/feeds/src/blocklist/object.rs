@@ -1,10 +1,10 @@
 //! What one object adds to block lists: its stored extract, and the compact, sorted table that accounts with the same
 //! view share.
 
-use std::hash::{Hash, Hasher};
+use std::hash::{BuildHasher, RandomState};
 use std::hint::black_box;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use cresset_hub::access::{Extract, ExtractKind, HeldBackObject, ObjectHandle, ObjectSource, ReadGrant, RowWriter};
 use cresset_hub::detection::{ExclusionReason, IndicatorReport, StatedTimes};
@@ -105,12 +105,13 @@ impl BlockListObject {
         self.iter_non_benign_rows().filter(|(_, is_in_base)| !is_in_base).map(|(row, _)| self.table.text(row))
     }
 
-    pub(super) fn hash_content(&self, state: &mut impl Hasher) {
-        let base = match &self.base {
-            Some(base) if self.listing_status != ListingStatus::Listed => base.version,
-            _ => None,
-        };
-        (self.table.id, &self.sighted, self.listing_status, base).hash(state);
+    /// Its share of a view's digest, which is a sum.
+    pub(super) fn hash_content(&self) -> u64 {
+        if self.table.rows.is_empty() {
+            return 0;
+        }
+        let base = self.base.as_ref().filter(|_| self.listing_status != ListingStatus::Listed);
+        HASHER.hash_one((self.table.id, &self.sighted, self.listing_status, base.and_then(|base| base.version)))
     }
 
     fn is_in_accepted_version(&self, at: usize) -> bool {
@@ -126,6 +127,9 @@ const CHECKED_ROWS: usize = 1_024;
 const TYPICAL_VALUE_BYTES: usize = 64;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
+/// Randomly keyed, so that an attacker cannot construct two views with the same digest.
+static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 /// One value of one indicator. Its text and pattern are stored consecutively in the table's `texts`.
 pub(super) struct BlockValueRow {

@@ -95,7 +95,7 @@ impl BlockLists {
         // Look at what is waiting before the decision changes it.
         let summary = self.with_refreshed_own_view(Arc::downgrade(&request), |view| {
             let parts = Vec::from_iter(view.parts.values().filter(|part| part.origin == hub.id));
-            let waiting = parts.iter().filter(|part| matches!(part.listing_status, ListingStatus::Waiting(_)));
+            let waiting = parts.iter().filter(|part| is_waiting(part));
             (summarise_source(&parts), Vec::from_iter(waiting.map(|part| (part.table.object.uuid, part.stored))))
         })?;
         let (before, waiting) = summary.unwrap_or_default();
@@ -215,18 +215,22 @@ impl BlockLists {
         self.context.access.reader(principal, output, request).for_internal_use()
     }
 
-    /// Summarises each source and updates [`Self::waiting_sources`]. Computing a limit scans all values, so without `all_limits` it is left
-    /// at 0 for sources with nothing waiting.
-    fn summarise_sources_and_update_waiting(&self, view: &BlockListView, all_limits: bool) -> Vec<SourceStatus> {
+    /// Summarises each source and updates [`Self::waiting_sources`]. That scans all values, so without `all_sources` it skips
+    /// those with nothing waiting.
+    fn summarise_sources_and_update_waiting(&self, view: &BlockListView, all_sources: bool) -> Vec<SourceStatus> {
         let membership = self.context.hub.membership();
+        let mut by_source = group_by_source(view.list_unsettled().filter(|part| is_waiting(part)));
+        if all_sources || !by_source.is_empty() {
+            by_source =
+                group_by_source(view.parts.values().filter(|part| all_sources || by_source.contains_key(&part.origin)));
+        }
+
         let mut sources = Vec::new();
-        for (hub, parts) in group_by_source(view) {
+        for (hub, parts) in by_source {
             let mut status = summarise_source(&parts);
             status.source = membership.roster.hub(&hub).map_or_else(|| hub.to_string(), |entry| entry.domain.clone());
-            if all_limits || status.waiting > 0 {
-                status.limit =
-                    loader::compute_daily_limit(parts.into_iter(), &view.decisions.resolve_source_decisions(&hub));
-            }
+            status.limit =
+                loader::compute_daily_limit(parts.into_iter(), &view.decisions.resolve_source_decisions(&hub));
             sources.push(status);
         }
         sources.sort_by(|one, other| one.source.cmp(&other.source));
@@ -282,10 +286,12 @@ impl BlockLists {
 /// Finds the sources that have nothing waiting, and whose acceptance can advance to `cutoff`.
 fn find_sources_to_accept(view: &BlockListView, decisions: &GrowthDecisions, cutoff: u64) -> Vec<HubId> {
     let mut due = Vec::new();
-    for (hub, parts) in group_by_source(view) {
+    for (hub, parts) in group_by_source(view.list_unsettled()) {
         let accepted_until = decisions.resolve_source_decisions(&hub).accepted_until;
-        let is_waiting = parts.iter().any(|part| matches!(part.listing_status, ListingStatus::Waiting(_)));
-        if !is_waiting && accepted_until < cutoff && parts.iter().any(|part| accepted_until < part.stored) {
+        if !parts.iter().copied().any(is_waiting)
+            && accepted_until < cutoff
+            && parts.iter().any(|part| accepted_until < part.stored)
+        {
             due.push(hub);
         }
     }
@@ -328,9 +334,13 @@ fn apply_growth_action(
     }
 }
 
-fn group_by_source(view: &BlockListView) -> BTreeMap<HubId, Vec<&BlockListObject>> {
+fn is_waiting(part: &BlockListObject) -> bool {
+    matches!(part.listing_status, ListingStatus::Waiting(_))
+}
+
+fn group_by_source<'v>(parts: impl Iterator<Item = &'v BlockListObject>) -> BTreeMap<HubId, Vec<&'v BlockListObject>> {
     let mut all = BTreeMap::<HubId, Vec<&BlockListObject>>::new();
-    for part in view.parts.values().filter(|part| part.count_non_benign_rows() > 0) {
+    for part in parts.filter(|part| part.count_non_benign_rows() > 0) {
         all.entry(part.origin).or_default().push(part);
     }
     all

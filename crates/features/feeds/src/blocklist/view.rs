@@ -8,14 +8,14 @@
 //! lists never have. The view indexes its values, so that an overlay costs only as much as the values that it changes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{BuildHasher, Hasher, RandomState};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, OnceLock};
 
 use cresset_hub::access::{HeldBackObjects, ObjectHandle, Query, ReadCheckpoint};
 use cresset_hub::detection::IndicatorReport;
 use cresset_hub::error::ServiceError;
 use cresset_hub::sightings::FalsePositives;
-use cresset_protocol::ids::ObjectUuid;
+use cresset_protocol::ids::{HubId, ObjectUuid};
 use cresset_provenance::StoreError;
 
 use super::list::strip_scheme_and_credentials;
@@ -28,9 +28,6 @@ const BATCH: usize = 256;
 pub(super) const VALUES_MAX: usize = 5_000_000;
 /// The memory overhead of an object, expressed as a number of values.
 const OBJECT_WEIGHT: usize = 4;
-
-/// Randomly keyed, so that an attacker cannot construct two views with the same digest.
-static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 #[derive(Default)]
 pub(super) struct BlockListView {
@@ -54,8 +51,13 @@ pub(super) struct BlockListView {
     false_positives: Option<FalsePositives>,
     /// Objects that have changed or were forgotten, and must be loaded again.
     stale: BTreeSet<ObjectUuid>,
-    /// Whether anything has changed since the guard and the growth limits were applied.
-    needs_recompute: bool,
+    /// By source, the objects that are new, or that a growth limit holds back or still counts. The others are settled:
+    /// only new decisions or a new guard can affect them, so a change costs no pass over them.
+    unsettled: BTreeMap<HubId, BTreeSet<ObjectUuid>>,
+    /// The sum of the settled objects' hashes.
+    settled_digest: u64,
+    /// The sources whose objects have changed since the guard and the growth limits were applied.
+    changed_sources: BTreeSet<HubId>,
     weight: usize,
 }
 
@@ -71,19 +73,14 @@ impl BlockListView {
 
         let stale = self.stale.clone();
         let handles = stale.iter().filter_map(|uuid| inputs.reader.current_handle(uuid).transpose());
-        self.needs_recompute |= self.reload_objects_and_drop_missing(inputs, handles, stale.clone())?;
+        self.reload_objects_and_drop_missing(inputs, handles, stale.clone())?;
         self.stale.clear();
 
-        if self.needs_recompute {
-            self.recompute_statuses_and_digest(inputs)?;
-            self.needs_recompute = false;
-        }
-        Ok(())
+        self.recompute_statuses_and_digest(inputs)
     }
 
     /// Records which objects must be loaded again: those that changed since the last refresh, or else all of them.
     fn mark_stale_objects(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
-        let ViewRefreshInputs { reader, guard, decisions, .. } = inputs;
         if let Some(before) = &self.false_positives {
             self.stale.append(
                 &mut inputs.context.sightings.find_objects_with_changed_reports(before, &inputs.false_positives)?,
@@ -91,12 +88,8 @@ impl BlockListView {
         }
         self.false_positives = Some(inputs.false_positives.clone());
 
-        let (checkpoint, changed) = reader.find_changes_since(self.checkpoint.take().as_ref())?;
+        let (checkpoint, changed) = inputs.reader.find_changes_since(self.checkpoint.take().as_ref())?;
         let changed = changed.filter(|changed| !self.has_room_for_dropped_objects(inputs, changed));
-
-        self.needs_recompute |= !self.stale.is_empty()
-            || self.decisions.revision != decisions.revision
-            || self.guard_generation != guard.generation();
 
         match changed {
             Some(mut changed) => self.stale.append(&mut changed),
@@ -105,7 +98,6 @@ impl BlockListView {
                 self.stale.clear();
                 self.complete_since = 0;
                 self.unread_from = Some(ObjectUuid([0; 16]));
-                self.needs_recompute = true;
             }
         }
 
@@ -152,15 +144,14 @@ impl BlockListView {
 
     /// Updates this view, the in-memory copy of the objects from which block lists are built. Loads the stored
     /// objects that `handles` refer to, and removes those in `outdated` that are not among them, such as withdrawn
-    /// ones. Returns whether the view may have changed.
+    /// ones.
     fn reload_objects_and_drop_missing(
         &mut self,
         inputs: &ViewRefreshInputs<'_>,
         handles: impl Iterator<Item = Result<ObjectHandle, StoreError>>,
         mut outdated: BTreeSet<ObjectUuid>,
-    ) -> Result<bool, ServiceError> {
+    ) -> Result<(), ServiceError> {
         let mut handles = handles.fuse();
-        let mut is_changed = false;
 
         loop {
             let mut batch = handles.by_ref().take(BATCH).collect::<Result<Vec<_>, _>>()?;
@@ -178,45 +169,49 @@ impl BlockListView {
             inputs.tables.for_each_table(inputs.reader, batch, |handle, table| {
                 // `table` has the object's values to block. If it is `None`, the object leaves the view.
                 outdated.remove(&handle.object.uuid);
-                is_changed |= self.replace_or_remove_object(inputs, handle, table)?;
-                Ok(())
+                self.replace_or_remove_object(inputs, handle, table)
             })?;
         }
 
         // Whatever was not loaded again no longer belongs in the view.
         for uuid in &outdated {
-            is_changed |= self.remove(uuid).is_some();
+            self.remove(uuid);
         }
-        Ok(is_changed)
+        Ok(())
     }
 
-    /// Replaces one object. Returns whether it was or now is in the view.
     fn replace_or_remove_object(
         &mut self,
         inputs: &ViewRefreshInputs<'_>,
         handle: &ObjectHandle,
         table: Option<Arc<BlockValueTable>>,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<(), StoreError> {
         let uuid = &handle.object.uuid;
         let old = self.remove(uuid);
-        let Some(table) = table else { return Ok(old.is_some()) };
+        let Some(table) = table else { return Ok(()) };
 
         let (mut new, disputed) = inputs.load_object_with_disputes(handle, table)?;
         self.overlays.set_disputes(uuid, disputed);
         new.base = old.filter(|old| old.table.id == new.table.id).and_then(|old| old.base);
         self.weight += memory_weight(&new);
+        self.unsettled.entry(new.origin).or_default().insert(*uuid);
+        self.changed_sources.insert(new.origin);
         self.parts.insert(*uuid, new);
 
         if self.weight > VALUES_MAX {
             self.evict_oldest_until_within_size(VALUES_MAX / 10 * 9);
         }
-        Ok(true)
+        Ok(())
     }
 
     fn remove(&mut self, uuid: &ObjectUuid) -> Option<BlockListObject> {
         let part = self.parts.remove(uuid)?;
         self.overlays.set_disputes(uuid, DisputedRows::new());
         self.weight -= memory_weight(&part);
+        self.changed_sources.insert(part.origin);
+        if !self.unsettled.entry(part.origin).or_default().remove(uuid) {
+            self.settled_digest = self.settled_digest.wrapping_sub(part.hash_content());
+        }
         Some(part)
     }
 
@@ -232,23 +227,52 @@ impl BlockListView {
         }
     }
 
-    /// Reapplies the guard and the growth limits and recomputes the view's digest.
-    fn recompute_statuses_and_digest(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), StoreError> {
-        inputs.mark_benign_and_limit_growth(&mut self.parts)?;
-        self.guard_generation = inputs.guard.generation();
+    /// Applies the guard and the growth limits to what has changed, and updates the view's digest.
+    fn recompute_statuses_and_digest(&mut self, inputs: &ViewRefreshInputs<'_>) -> Result<(), ServiceError> {
+        if self.decisions.revision != inputs.decisions.revision || self.guard_generation != inputs.guard.generation() {
+            for (uuid, part) in &self.parts {
+                self.unsettled.entry(part.origin).or_default().insert(*uuid);
+            }
+            self.changed_sources.extend(self.unsettled.keys());
+            self.settled_digest = 0;
+            self.decisions = inputs.decisions.clone();
+            self.guard_generation = inputs.guard.generation();
+        }
+        if self.changed_sources.is_empty() {
+            return Ok(());
+        }
 
-        let held_back = self.parts.iter().filter(|(_, part)| part.listing_status != ListingStatus::Listed);
-        self.held_back = Arc::new(held_back.map(|(uuid, part)| (*uuid, part.to_held_back())).collect());
+        for hub in &self.changed_sources {
+            let unsettled = self.unsettled.entry(*hub).or_default();
+            inputs.mark_benign_and_limit_growth(&mut self.parts, hub, unsettled)?;
 
-        let mut hasher = HASHER.build_hasher();
-        hasher.write_u64(self.guard_generation);
-        self.parts.values().filter(|part| !part.table.rows.is_empty()).for_each(|part| part.hash_content(&mut hasher));
-        if hasher.finish() != self.digest {
+            let accepted_until = self.decisions.resolve_source_decisions(hub).accepted_until;
+            unsettled.retain(|uuid| {
+                let Some(part) = self.parts.get(uuid) else { return false };
+                let is_growth = part.stored > accepted_until && part.count_non_benign_rows() > 0;
+                let is_settled = !is_growth && part.listing_status == ListingStatus::Listed;
+                if is_settled {
+                    self.settled_digest = self.settled_digest.wrapping_add(part.hash_content());
+                }
+                !is_settled
+            });
+        }
+        self.changed_sources.clear();
+
+        let held_back = self.list_unsettled().filter(|part| part.listing_status != ListingStatus::Listed);
+        self.held_back = Arc::new(held_back.map(|part| (part.table.object.uuid, part.to_held_back())).collect());
+
+        let hashes = self.list_unsettled().map(BlockListObject::hash_content);
+        let digest = hashes.chain([self.guard_generation]).fold(self.settled_digest, u64::wrapping_add);
+        if std::mem::replace(&mut self.digest, digest) != digest {
             self.index = OnceLock::new();
         }
-        self.digest = hasher.finish();
-        self.decisions = inputs.decisions.clone();
         Ok(())
+    }
+
+    /// The objects that a growth limit holds back, or whose values it still counts.
+    pub(super) fn list_unsettled(&self) -> impl Iterator<Item = &BlockListObject> {
+        self.unsettled.values().flatten().filter_map(|uuid| self.parts.get(uuid))
     }
 }
 

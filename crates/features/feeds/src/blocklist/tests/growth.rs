@@ -124,6 +124,26 @@ async fn known_values_and_ordinary_days_are_no_growth() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_change_is_judged_without_the_accepted_objects_and_its_withdrawal_restores_the_digest() {
+    let bench = Bench::in_use().await;
+    let check = || {
+        bench.check();
+        let view = bench.lists.own_view.lock();
+        (Vec::from_iter(view.list_unsettled().map(|part| part.table.object.uuid)), view.digest)
+    };
+    let (unsettled, digest) = check();
+    assert!(unsettled.is_empty());
+
+    bench.publish(2, 1, 20..25, GREEN).await;
+    let (unsettled, grown) = check();
+    assert!(unsettled == [uuid(2)] && grown != digest);
+    bench.order(GrowthAction::Accept);
+    assert_eq!(check(), (Vec::new(), grown));
+    withdraw(&bench.hub, 2);
+    assert_eq!(check(), (Vec::new(), digest));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_accepted_values_of_an_object_stay_while_a_later_version_waits() {
     let bench = Bench::in_use().await;
     bench.publish(1, 3, 5..50, GREEN).await;
