@@ -80,6 +80,7 @@ impl MispGateway {
             // Each organisation may send one request body at a time.
             transfers: KeyedSemaphore::new(1),
             samples: KeyedSemaphore::new(1),
+            streams: api::StreamLimit::new(),
         });
 
         let connectors =

@@ -209,7 +209,7 @@ pub(super) async fn stream_event<C: FnMut(&mut ServedEvent)>(
     api: Arc<ApiState>,
     caller: Caller,
     extra_fields: Fields,
-    find: impl FnOnce(&EventReader<'_>) -> Result<Option<(EventView, C)>> + Send + 'static,
+    find: impl Fn(&EventReader<'_>) -> Result<Option<(EventView, C)>> + Send + Sync + 'static,
 ) -> Result<Response> {
     stream_response(api, caller, OutputTarget::INTERACTIVE, move |reader, out| {
         let (event, change) = find(reader)?.ok_or_else(ApiError::event_not_found)?;

@@ -19,6 +19,7 @@ mod search;
 mod session;
 mod sightings;
 mod state;
+mod streams;
 mod tags;
 mod upload;
 
@@ -36,6 +37,7 @@ use self::state::Api;
 pub(crate) use self::proposals::import_proposals;
 pub(crate) use self::saving::{collect_recipient_countries, format_withholding_reasons};
 pub(crate) use self::state::ApiState;
+pub(crate) use self::streams::StreamLimit;
 
 /// Builds the router for all of MISP's REST API, so that PyMISP and MISP servers can use the hub unchanged. Clients
 /// put parameters into the path (`/events/view/7/deleted:1`), so `add_named_parameter_paths` gives a route a wildcard

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use super::error::{ApiError, Result};
 use super::params::pick_fields;
+use super::streams::StreamLimit;
 use crate::contributions::Contributions;
 use crate::reader::{EventReader, MispEventService};
 
@@ -40,6 +41,7 @@ pub(crate) struct ApiState {
     pub(crate) transfers: KeyedSemaphore<ObjectUuid>,
     /// Queues each organisation's samples. TheHive sends all files of a case at once, and ignores a refusal.
     pub(crate) samples: KeyedSemaphore<ObjectUuid>,
+    pub(crate) streams: StreamLimit,
 }
 
 /// Maximum response size, excluding streamed large events. Clients must paginate beyond it.
@@ -134,17 +136,25 @@ enum ResponseWriterState {
     Gone,
 }
 
-/// The memory that a streaming response may hold: the compressed event, and the part that is being written.
-const STREAMING_BYTES: usize = 64 << 20;
-
 /// Runs `work` on a blocking thread and streams what it writes to the client, so that a huge event need not fit
 /// into memory. Its reader shows only what `caller` may get in this kind of `output`. An error becomes the response
-/// while nothing has been sent; after that the body fails, which the client notices.
+/// while nothing has been sent; after that the body fails, which the client notices. `work` may run twice.
 pub(super) async fn stream_response(
     api: Arc<ApiState>,
     caller: Caller,
     output: OutputTarget,
-    work: impl FnOnce(&EventReader<'_>, &mut ResponseWriter) -> Result<()> + Send + 'static,
+    work: impl Fn(&EventReader<'_>, &mut ResponseWriter) -> Result<()> + Send + Sync + 'static,
+) -> Result<Response> {
+    let work = Arc::new(work);
+    let begin = || begin_stream(api.clone(), caller.clone(), output, work.clone());
+    api.streams.respond_in_turn(caller.organisation.uuid, begin).await
+}
+
+async fn begin_stream(
+    api: Arc<ApiState>,
+    caller: Caller,
+    output: OutputTarget,
+    work: Arc<impl Fn(&EventReader<'_>, &mut ResponseWriter) -> Result<()> + Send + Sync + 'static>,
 ) -> Result<Response> {
     // Wait for a turn to read. The permit is released with the first byte, so that a slow client cannot hold it.
     let permit = api.events.acquire_permit(output).await.ok_or_else(ApiError::interrupted)?;
@@ -200,7 +210,8 @@ impl ResponseWriter {
         if self.is_buffering() {
             let (chunks, receiver) = mpsc::channel(1);
             let mut response = Response::new(body_from_chunks(receiver, self.request.upgrade()));
-            response.extensions_mut().insert(StreamingBodyMarker(STREAMING_BYTES));
+            // `StreamLimit` bounds its memory, so it takes no room from other responses.
+            response.extensions_mut().insert(StreamingBodyMarker(0));
             self.begin_response(Ok(response))?;
             self.connection = ResponseWriterState::Sending(chunks);
         }
