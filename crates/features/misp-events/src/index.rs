@@ -152,6 +152,7 @@ impl IndexEntry {
     /// The complete entry, as `events/index` returns it.
     pub fn full(&self) -> Value {
         let mut line = self.event.clone();
+        shorten_title(&mut line);
         line.insert("sighting_timestamp".into(), "0".into());
         let id = text_field(&self.event, "id");
         let tag = |tag: Value| {
@@ -261,6 +262,18 @@ fn tag_names_and_colours(element: &Fields) -> impl Iterator<Item = (String, Stri
         .filter_map(|tag| Some((tag.get("name")?.as_str()?.to_owned(), text_field(tag, "colour").into())))
 }
 
+/// The longest title in a list, so that a few events cannot make it too long for a response.
+const LISTED_TITLE_CHARS_MAX: usize = 4_096;
+
+/// Cuts the title of an event for a list.
+pub fn shorten_title(event: &mut Fields) {
+    if let Some(Value::String(title)) = event.get_mut("info")
+        && let Some((end, _)) = title.char_indices().nth(LISTED_TITLE_CHARS_MAX)
+    {
+        *title = format!("{}…", title.split_at(end).0);
+    }
+}
+
 /// The fields that [`IndexEntry::from_parts`] fills in.
 const OF_SERVER: [&str; 7] = ["id", "uuid", "org_id", "orgc_id", "Org", "locked", "publish_timestamp"];
 
@@ -350,6 +363,18 @@ mod tests {
             IndexEntry::outline(event.uuid(), number_of(event.uuid()), version, &creator).minimal(),
             entry.minimal()
         );
+    }
+
+    #[test]
+    fn a_list_cuts_a_huge_title_that_filters_still_see() {
+        let longest = "é".repeat(LISTED_TITLE_CHARS_MAX);
+        for (title, listed) in [(longest.clone(), longest.clone()), (format!("{longest}end"), format!("{longest}…"))]
+        {
+            let event = json!({ "uuid": "0b1c2d3e-0000-4000-8000-000000000001", "timestamp": "1", "info": title });
+            let entry = IndexEntry::from(&serve(json!({ "Event": event })));
+            assert_eq!(entry.full()["info"], listed);
+            assert_eq!(entry.fields()["info"], title);
+        }
     }
 
     #[test]

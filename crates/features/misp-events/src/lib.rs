@@ -44,7 +44,7 @@ pub use edits::{Editable, ElementAddition, ElementEdit, ElementList};
 pub use for_server::{ForServer, lower_distribution, unstamp_deleted_objects};
 pub use galaxies::{Galaxies, Taxonomy, TaxonomyError};
 pub use history::{DocumentWriter, EventHistory, EventOutline};
-pub use index::{IndexEntry, IndexPart, PackedEntry};
+pub use index::{IndexEntry, IndexPart, PackedEntry, shorten_title};
 pub use merge::{MergeContext, MergeError, MergedEvent, merge_packed};
 pub use packed::{PackedEvent, PackedServedEvent};
 pub use placeholders::Placeholders;

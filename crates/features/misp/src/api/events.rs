@@ -18,7 +18,7 @@ use cresset_hub::access::{CarriedMarkings, Exit, OutputTarget, Query};
 use cresset_interop::misp::served::{EventName, Fields, ServedEvent, is_true, is_unexported, portable_uuid};
 use cresset_misp_events::{
     Annotated, DocumentWriter, Placeholders, SearchCriteria, ServedSighting, SightingsByAttribute, WithSightings,
-    lower_distribution,
+    lower_distribution, shorten_title,
 };
 use cresset_policy::ExportSurface;
 use cresset_protocol::ids::ObjectUuid;
@@ -27,7 +27,7 @@ use tokio::time::Instant;
 
 use super::error::{ApiError, Result};
 use super::index::{EventIndexPage, IndexRequest, build_conditional_response, build_etag_matcher};
-use super::params::{MispParams, list_items};
+use super::params::{MispParams, list_items, pick_fields};
 use super::state::{RESPONSE_BYTES_MAX, delay_if_not_found, stream_response};
 use super::{Api, ApiState, schemas};
 use crate::reader::{EventReader, EventView, ListWithEtag, ListingScope, TimeUse, VisibleDrafts};
@@ -391,7 +391,9 @@ pub(super) async fn serve_event_file(State(api): Api, caller: Caller, Path(file)
 
 /// An event's entry in the manifest, which has JSON numbers where MISP usually has strings. `timestamp` overrides the event's.
 fn build_manifest_entry(event: &Fields, timestamp: Option<u64>) -> Value {
-    let field = |key: &str| event.get(key).cloned().unwrap_or_default();
+    let mut texts = pick_fields(event, &["info", "date"]);
+    shorten_title(&mut texts);
+    let field = |key: &str| texts.get(key);
     let number = |key: &str| event.get(key).and_then(|value| value.as_str()?.parse::<u64>().ok()).unwrap_or_default();
     let creator = event.get("Orgc").map(|creator| json!({ "name": creator.get("name"), "uuid": creator.get("uuid") }));
     let tag = |tag: &Value| json!({ "name": tag.get("name"), "colour": tag.get("colour"), "local": false, "relationship_type": "" });

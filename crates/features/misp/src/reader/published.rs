@@ -20,7 +20,7 @@ use cresset_interop::misp::MISP_MEDIA_TYPE;
 use cresset_interop::misp::served::{
     EventName, EventPortions, ServedEvent, ServerContext, annotation_events, portable_uuid,
 };
-use cresset_misp_events::{IndexEntry, IndexSelection, SearchCriteria, plain_matches};
+use cresset_misp_events::{IndexEntry, IndexSelection, SearchCriteria, plain_matches, shorten_title};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_protocol::object::cti::UnitKind;
 use cresset_protocol::object::marking::Tlp;
@@ -367,7 +367,9 @@ impl EventReader<'_> {
                 if reader.handles_kind_of_event(&handle.object.uuid) { reader.load_index_entry(handle)? } else { None };
             let Some(line) = line else { continue };
             let fields = FIELDS.iter().filter_map(|key| Some(((*key).to_owned(), line.fields().get(*key)?.clone())));
-            related.0.push(json!({ "Event": Map::from_iter(fields) }));
+            let mut fields = Map::from_iter(fields);
+            shorten_title(&mut fields);
+            related.0.push(json!({ "Event": fields }));
         }
         Ok(related)
     }
