@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::editing::{AnnotationEdit, PendingVersion, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::{self, MispParams};
-use super::saving::{build_success_response, prepare_and_save, spawn_and_delay_not_found};
+use super::saving::{build_success_response, prepare_and_save};
 use super::state::ResponseItems;
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
@@ -175,19 +175,16 @@ fn parse_offered_analyst_data(body: &[u8]) -> Result<AnalystDataVersions> {
     responses((status = 200, description = "The analyst data was stored.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn import_pushed_item(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    let work = async move {
-        let body: Fields = params::parse_json_within_limit(&upload.body)?;
-        let wrapped =
-            ElementKind::ANALYST_DATA.into_iter().find_map(|kind| Some((kind, body.get(kind.key())?.as_object()?)));
-        let (kind, fields) =
-            wrapped.ok_or_else(|| ApiError::bad_request("The body has no `Note`, `Opinion` or `Relationship`."))?;
-        let subject_type = parse_subject_kind(fields.get("object_type").and_then(Value::as_str))?;
-        let subject = parse_json_uuid(fields.get("object_uuid")).ok_or_else(annotated_element_not_found_error)?;
+    let body: Fields = params::parse_json_within_limit(&upload.body)?;
+    let wrapped =
+        ElementKind::ANALYST_DATA.into_iter().find_map(|kind| Some((kind, body.get(kind.key())?.as_object()?)));
+    let (kind, fields) =
+        wrapped.ok_or_else(|| ApiError::bad_request("The body has no `Note`, `Opinion` or `Relationship`."))?;
+    let subject_type = parse_subject_kind(fields.get("object_type").and_then(Value::as_str))?;
+    let subject = parse_json_uuid(fields.get("object_uuid")).ok_or_else(annotated_element_not_found_error)?;
 
-        save_with_replies(&api, &upload, kind, fields.clone(), (subject_type, subject), true).await?;
-        Ok(build_success_response(uri.path(), "Analyst Data imported."))
-    };
-    spawn_and_delay_not_found(work).await
+    save_with_replies(&api, &upload, kind, fields.clone(), (subject_type, subject), true).await?;
+    Ok(build_success_response(uri.path(), "Analyst Data imported."))
 }
 
 /// Adds a note, opinion or relationship to something that the caller sees.
@@ -208,15 +205,12 @@ pub(super) async fn add_item(
     Path((kind, subject, subject_type)): Path<(String, String, String)>,
     upload: Upload,
 ) -> JsonResult {
-    let work = async move {
-        let kind = parse_kind(&kind)?;
-        let subject_type = parse_subject_kind(Some(&subject_type))?;
-        let subject = ObjectUuid::parse_hyphenated(&subject).map_err(|_| annotated_element_not_found_error())?;
-        let uuid =
-            save_with_replies(&api, &upload, kind, upload.parse_fields(kind)?, (subject_type, subject), false).await?;
-        respond_with_annotation(api, upload.writer, EventName::Uuid(uuid)).await
-    };
-    spawn_and_delay_not_found(work).await
+    let kind = parse_kind(&kind)?;
+    let subject_type = parse_subject_kind(Some(&subject_type))?;
+    let subject = ObjectUuid::parse_hyphenated(&subject).map_err(|_| annotated_element_not_found_error())?;
+    let uuid =
+        save_with_replies(&api, &upload, kind, upload.parse_fields(kind)?, (subject_type, subject), false).await?;
+    respond_with_annotation(api, upload.writer, EventName::Uuid(uuid)).await
 }
 
 /// Changes analyst data of the caller's organisation.
@@ -229,16 +223,13 @@ pub(super) async fn add_item(
     responses((status = 200, description = "The item, with its type as the key.", body = Value))
 )]
 pub(super) async fn edit_item(State(api): Api, upload: Upload) -> JsonResult {
-    let work = async move {
-        let name = EventName::parse(&upload.subject).ok_or_else(not_found_error)?;
-        let known = api.run_as_caller(&upload.writer, move |reader| find_annotation(reader, name)).await?;
-        let mut given = upload.parse_fields(known.own.kind)?;
-        given.insert("uuid".into(), known.own.uuid.hyphenated().into());
-        let subject_type = parse_subject_kind(known.fields.get("object_type").and_then(Value::as_str))?;
-        save_with_replies(&api, &upload, known.own.kind, given, (subject_type, known.subject), false).await?;
-        respond_with_annotation(api, upload.writer, name).await
-    };
-    spawn_and_delay_not_found(work).await
+    let name = EventName::parse(&upload.subject).ok_or_else(not_found_error)?;
+    let known = api.run_as_caller(&upload.writer, move |reader| find_annotation(reader, name)).await?;
+    let mut given = upload.parse_fields(known.own.kind)?;
+    given.insert("uuid".into(), known.own.uuid.hyphenated().into());
+    let subject_type = parse_subject_kind(known.fields.get("object_type").and_then(Value::as_str))?;
+    save_with_replies(&api, &upload, known.own.kind, given, (subject_type, known.subject), false).await?;
+    respond_with_annotation(api, upload.writer, name).await
 }
 
 /// Deletes analyst data of the caller's organisation, with the replies that are nested in it. Servers that have pulled it keep it.
@@ -250,18 +241,15 @@ pub(super) async fn edit_item(State(api): Api, upload: Upload) -> JsonResult {
     responses((status = 200, description = "The analyst data was deleted.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_item(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    let work = async move {
-        let name = EventName::parse(&upload.subject).ok_or_else(not_found_error)?;
-        let remove = move |reader: &EventReader<'_>| {
-            let known = find_annotation(reader, name)?;
-            let mut annotating = begin_own_annotation_edit(reader, &known)?;
-            annotating.revision.remove(known.own.kind, known.own.uuid);
-            Ok((annotating.build_pending_version(false)?, known.own.kind))
-        };
-        let kind = prepare_and_save(&api, &upload.writer, remove).await?;
-        Ok(build_success_response(uri.path(), &format!("{} deleted.", kind.key())))
+    let name = EventName::parse(&upload.subject).ok_or_else(not_found_error)?;
+    let remove = move |reader: &EventReader<'_>| {
+        let known = find_annotation(reader, name)?;
+        let mut annotating = begin_own_annotation_edit(reader, &known)?;
+        annotating.revision.remove(known.own.kind, known.own.uuid);
+        Ok((annotating.build_pending_version(false)?, known.own.kind))
     };
-    spawn_and_delay_not_found(work).await
+    let kind = prepare_and_save(&api, &upload.writer, remove).await?;
+    Ok(build_success_response(uri.path(), &format!("{} deleted.", kind.key())))
 }
 
 /// A note, opinion or relationship from a request.

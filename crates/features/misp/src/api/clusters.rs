@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::editing::begin_edit;
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::{self, MispParams};
-use super::saving::{build_success_response, prepare_and_save, spawn_and_delay_not_found};
+use super::saving::{build_success_response, prepare_and_save};
 use super::state::RESPONSE_BYTES_MAX;
 use super::upload::{Upload, is_misp_server};
 use super::{Api, ApiState, JsonResult, schemas};
@@ -46,26 +46,23 @@ pub(super) async fn import_pushed_clusters(
     OriginalUri(uri): OriginalUri,
     upload: Upload,
 ) -> JsonResult {
-    let work = async move {
-        let writer = &upload.writer;
-        let clusters = parse_pushed_clusters(&upload)?;
-        let total = clusters.len();
+    let writer = &upload.writer;
+    let clusters = parse_pushed_clusters(&upload)?;
+    let total = clusters.len();
 
-        let mut imported = 0;
-        for cluster in clusters.into_iter().map(Arc::new) {
-            if api.events.clusters.insert_if_newer(writer, cluster.clone()) {
-                propagate_cluster_to_events(&api, writer, &cluster).await?;
-                imported += 1;
-            }
+    let mut imported = 0;
+    for cluster in clusters.into_iter().map(Arc::new) {
+        if api.events.clusters.insert_if_newer(writer, cluster.clone()) {
+            propagate_cluster_to_events(&api, writer, &cluster).await?;
+            imported += 1;
         }
+    }
 
-        let ignored = total - imported;
-        Ok(build_success_response(
-            uri.path(),
-            &format!("Galaxy clusters imported. {imported} imported, {ignored} ignored, 0 failed."),
-        ))
-    };
-    spawn_and_delay_not_found(work).await
+    let ignored = total - imported;
+    Ok(build_success_response(
+        uri.path(),
+        &format!("Galaxy clusters imported. {imported} imported, {ignored} ignored, 0 failed."),
+    ))
 }
 
 /// Parses the clusters of a push. One invalid cluster fails all of them.

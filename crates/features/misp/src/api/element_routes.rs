@@ -20,7 +20,7 @@ use super::editing::random_uuid;
 use super::elements::{self, ElementChange, build_attribute_deletions, iter_non_deleted_attributes};
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::MispParams;
-use super::saving::{build_success_response, spawn_and_delay_not_found};
+use super::saving::build_success_response;
 use super::state::ResponseItems;
 use super::upload::Upload;
 use super::{Api, JsonResult, schemas};
@@ -50,8 +50,10 @@ pub(super) async fn view_attribute(State(api): Api, caller: Caller, params: Misp
     responses((status = 200, description = "The new attributes.", body = Value))
 )]
 pub(super) async fn add_attribute(State(api): Api, upload: Upload) -> JsonResult {
-    let work = async move { elements::add_attributes_or_objects(&api, upload, ATTRIBUTE, None, |_| Ok(())).await };
-    Ok(elements::build_addition_response(ATTRIBUTE, spawn_and_delay_not_found(work).await?))
+    Ok(elements::build_addition_response(
+        ATTRIBUTE,
+        elements::add_attributes_or_objects(&api, upload, ATTRIBUTE, None, |_| Ok(())).await?,
+    ))
 }
 
 /// Changes an attribute.
@@ -66,8 +68,7 @@ pub(super) async fn edit_attribute(State(api): Api, mut upload: Upload) -> JsonR
     let name = upload.parse_id_from_path()?;
     let body = std::mem::take(&mut upload.body);
     let make = move |attribute: &Element<'_>| Ok(ElementChange::Merge(attribute.change(ElementEdit::Fields(&body))?));
-    let work = async move { elements::edit_own_element(&api, &upload.writer, &[ATTRIBUTE], name, make).await };
-    Ok(spawn_and_delay_not_found(work).await?.to_response())
+    Ok(elements::edit_own_element(&api, &upload.writer, &[ATTRIBUTE], name, make).await?.to_response())
 }
 
 /// Soft-deletes an attribute; with `hard`, removes it from an event that was never published.
@@ -91,10 +92,9 @@ pub(super) async fn delete_attribute(State(api): Api, upload: Upload) -> JsonRes
 )]
 pub(super) async fn restore(State(api): Api, upload: Upload) -> JsonResult {
     let make = |attribute: &Element<'_>| ElementChange::from_fields(attribute, &json!({ "deleted": false }));
-    let work = async move {
-        elements::edit_own_element(&api, &upload.writer, &[ATTRIBUTE], upload.parse_id_from_path()?, make).await
-    };
-    Ok(spawn_and_delay_not_found(work).await?.to_response())
+    Ok(elements::edit_own_element(&api, &upload.writer, &[ATTRIBUTE], upload.parse_id_from_path()?, make)
+        .await?
+        .to_response())
 }
 
 /// Extracts indicators from a text and adds the new ones to an event. With `returnMetaAttributes`, only lists them.
@@ -130,12 +130,7 @@ pub(super) async fn import_or_preview_free_text(State(api): Api, upload: Upload)
         Ok(Some(json!(attributes).to_string().into_bytes()))
     };
 
-    // Finish the write even if the client disconnects.
-    spawn_and_delay_not_found(
-        async move { elements::add_elements_to_event(&api, &upload, ATTRIBUTE, new_attributes).await },
-    )
-    .await
-    .map(Json)
+    elements::add_elements_to_event(&api, &upload, ATTRIBUTE, new_attributes).await.map(Json)
 }
 
 /// Builds an attribute for each indicator in the posted text that the event does not have yet.
@@ -274,8 +269,10 @@ pub(super) async fn add_object(State(api): Api, upload: Upload) -> JsonResult {
         }
     };
 
-    let work = async move { elements::add_attributes_or_objects(&api, upload, OBJECT, duplicate, check).await };
-    Ok(elements::build_addition_response(OBJECT, spawn_and_delay_not_found(work).await?))
+    Ok(elements::build_addition_response(
+        OBJECT,
+        elements::add_attributes_or_objects(&api, upload, OBJECT, duplicate, check).await?,
+    ))
 }
 
 /// Edits an object. If the request lists attributes, omitted attributes are deleted, as in MISP.
@@ -296,10 +293,7 @@ pub(super) async fn edit_object(State(api): Api, upload: Upload) -> JsonResult {
         ElementChange::from_fields(object, &fields.into())
     };
 
-    let changed = spawn_and_delay_not_found(async move {
-        elements::edit_own_element(&api, &upload.writer, &[OBJECT], name, build_change).await
-    })
-    .await?;
+    let changed = elements::edit_own_element(&api, &upload.writer, &[OBJECT], name, build_change).await?;
     Ok(remove_deleted_members(changed.to_response()))
 }
 
@@ -347,10 +341,8 @@ pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult
 
     let build_change =
         move |object: &Element<'_>| ElementChange::from_fields(object, &json!({ REFERENCE.key(): [fields] }));
-    let work = async move {
-        elements::edit_own_element(&api, &upload.writer, &[OBJECT], EventName::Uuid(object), build_change).await
-    };
-    let changed = spawn_and_delay_not_found(work).await?;
+    let changed =
+        elements::edit_own_element(&api, &upload.writer, &[OBJECT], EventName::Uuid(object), build_change).await?;
     Ok(Json(json!({ REFERENCE.key(): elements::element_to_json(changed.event.as_ref(), REFERENCE, &uuid) })))
 }
 
@@ -458,8 +450,10 @@ pub(super) async fn view_report(State(api): Api, caller: Caller, params: MispPar
 )]
 pub(super) async fn add_report(State(api): Api, mut upload: Upload) -> JsonResult {
     let body = std::mem::take(&mut upload.body);
-    let work = async move { elements::add_elements_to_event(&api, &upload, REPORT, move |_, _| Ok(Some(body))).await };
-    Ok(elements::build_addition_response(REPORT, spawn_and_delay_not_found(work).await?))
+    Ok(elements::build_addition_response(
+        REPORT,
+        elements::add_elements_to_event(&api, &upload, REPORT, move |_, _| Ok(Some(body))).await?,
+    ))
 }
 
 /// Changes a report.
@@ -476,8 +470,7 @@ pub(super) async fn edit_report(State(api): Api, upload: Upload) -> JsonResult {
     // Ignore the timestamp, since clients echo the old one.
     given.remove("timestamp");
     let make = move |report: &Element<'_>| ElementChange::from_fields(report, &given.into());
-    let work = async move { elements::edit_own_element(&api, &upload.writer, &[REPORT], name, make).await };
-    Ok(spawn_and_delay_not_found(work).await?.to_response())
+    Ok(elements::edit_own_element(&api, &upload.writer, &[REPORT], name, make).await?.to_response())
 }
 
 /// Soft-deletes a report; with `hard`, removes it from an event that was never published.

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::editing::{NOT_THEIRS, PendingVersion, begin_edit, lock_event, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::list_items;
-use super::saving::{load_saved_event, save_submit_or_publish, spawn_and_delay_not_found};
+use super::saving::{load_saved_event, save_submit_or_publish};
 use super::upload::Upload;
 use super::{ApiState, JsonResult};
 use crate::contributions::{Contribution, ContributionEntry, ContributionStatus, DraftPatch};
@@ -236,18 +236,15 @@ fn build_soft_deletion(element: &Element<'_>, kind: ElementKind) -> Result<Vec<u
     Ok(element.change(ElementEdit::Fields(fields.to_string().as_bytes()))?)
 }
 
-/// Deletes the element that the path names. Finishes even if the client disconnects.
+/// Deletes the element that the path names.
 pub(super) async fn delete_own_element(
     api: Arc<ApiState>,
     upload: Upload,
     kinds: &'static [ElementKind],
 ) -> Result<EditedElement> {
-    let work = async move {
-        let is_hard = upload.asks_for_hard_delete();
-        let delete = move |_: &Element<'_>| Ok(ElementChange::Delete { is_hard });
-        edit_own_element(&api, &upload.writer, kinds, upload.parse_id_from_path()?, delete).await
-    };
-    spawn_and_delay_not_found(work).await
+    let is_hard = upload.asks_for_hard_delete();
+    let delete = move |_: &Element<'_>| Ok(ElementChange::Delete { is_hard });
+    edit_own_element(&api, &upload.writer, kinds, upload.parse_id_from_path()?, delete).await
 }
 
 /// Builds deletions for the object's attributes whose UUID satisfies `is_gone`.

@@ -28,8 +28,7 @@ use super::error::{ApiError, Result, forbidden_error};
 use super::events::list_events;
 use super::params::{BODY_BYTES_MAX, MispParams};
 use super::saving::{
-    NOT_SAVED, SavedEvent, respond_with_saved_event, run_blocking_with_state, save_submit_or_publish,
-    spawn_and_delay_not_found,
+    NOT_SAVED, SavedEvent, finish_write, respond_with_saved_event, run_blocking_with_state, save_submit_or_publish,
 };
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
@@ -54,26 +53,23 @@ const VERSION_WITHDRAWN: &str =
     responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::SaveEventResponse))
 )]
 pub(super) async fn add_event(State(api): Api, upload: Upload) -> Result<Response> {
-    let work = async move {
-        let Upload { writer, is_brief, body, mut _permit, .. } = upload;
-        if body.len() <= SMALL_BYTES_MAX {
-            _permit = None;
-        }
+    let Upload { writer, is_brief, body, mut _permit, .. } = upload;
+    if body.len() <= SMALL_BYTES_MAX {
+        _permit = None;
+    }
 
-        let now = api.hub.now();
-        let spare_uuid = random_uuid();
-        let state = api.clone();
+    let now = api.hub.now();
+    let spare_uuid = random_uuid();
+    let state = api.clone();
 
-        let work = move |reader: &EventReader<'_>| {
-            let event = parse_new_event(reader, body, spare_uuid, now)?;
-            claim_new_event(&state, reader, event)
-        };
-
-        let pending = api.run_as_caller(&writer, work).await?;
-        let saved = save_submit_or_publish(&api, &writer, pending).await?;
-        respond_with_saved_event(&api, &writer, saved, is_brief).await
+    let work = move |reader: &EventReader<'_>| {
+        let event = parse_new_event(reader, body, spare_uuid, now)?;
+        claim_new_event(&state, reader, event)
     };
-    spawn_and_delay_not_found(work).await
+
+    let pending = api.run_as_caller(&writer, work).await?;
+    let saved = save_submit_or_publish(&api, &writer, pending).await?;
+    respond_with_saved_event(&api, &writer, saved, is_brief).await
 }
 
 /// Parses the JSON of a MISP event that a client wants to add, and settles which organisation counts as its
@@ -197,18 +193,15 @@ const WITHDRAWN: &str =
     responses((status = 200, description = "The event was saved as a draft, submitted to an operator, or published.", body = schemas::SaveEventResponse))
 )]
 pub(super) async fn edit_event(State(api): Api, mut upload: Upload) -> Result<Response> {
-    let work = async move {
-        let name = upload.parse_id_from_path()?;
-        let is_push = upload.is_push;
-        let change = std::mem::take(&mut upload.body);
-        let merge = move |reader: &EventReader<'_>| {
-            begin_edit_with_lazy_view(reader, name)?.merge(reader.events, change, is_push, Revision::default())
-        };
-        let pending = api.run_as_caller(&upload.writer, merge).await?;
-        let saved = save_submit_or_publish(&api, &upload.writer, pending).await?;
-        respond_with_saved_event(&api, &upload.writer, saved, upload.is_brief).await
+    let name = upload.parse_id_from_path()?;
+    let is_push = upload.is_push;
+    let change = std::mem::take(&mut upload.body);
+    let merge = move |reader: &EventReader<'_>| {
+        begin_edit_with_lazy_view(reader, name)?.merge(reader.events, change, is_push, Revision::default())
     };
-    spawn_and_delay_not_found(work).await
+    let pending = api.run_as_caller(&upload.writer, merge).await?;
+    let saved = save_submit_or_publish(&api, &upload.writer, pending).await?;
+    respond_with_saved_event(&api, &upload.writer, saved, upload.is_brief).await
 }
 
 /// Alias of `/events/edit/{event}`.
@@ -235,19 +228,14 @@ pub(super) async fn publish_or_submit_event(
     OriginalUri(uri): OriginalUri,
     upload: Upload,
 ) -> JsonResult {
-    let work = async move {
-        let name = upload.parse_id_from_path()?;
-        let (event, pending) =
-            api.run_as_caller(&upload.writer, move |reader| prepare_publication(reader, name)).await?;
-        let Some(pending) = pending else {
-            return Ok(build_response_with_id(&api, uri.path(), &event, "Event published already"));
-        };
-
-        let saved = save_submit_or_publish(&api, &upload.writer, pending).await?;
-        Ok(build_publish_response(&api, uri.path(), saved))
+    let name = upload.parse_id_from_path()?;
+    let (event, pending) = api.run_as_caller(&upload.writer, move |reader| prepare_publication(reader, name)).await?;
+    let Some(pending) = pending else {
+        return Ok(build_response_with_id(&api, uri.path(), &event, "Event published already"));
     };
 
-    spawn_and_delay_not_found(work).await
+    let saved = save_submit_or_publish(&api, &upload.writer, pending).await?;
+    Ok(build_publish_response(&api, uri.path(), saved))
 }
 
 /// Tells the author whether the event was published, held or submitted, and who receives it.
@@ -298,26 +286,23 @@ pub(super) async fn publish_event_alias(api: Api, uri: OriginalUri, upload: Uplo
     responses((status = 200, description = "The event is now a draft, and no hub serves it.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn unpublish_event(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    let work = async move {
-        let name = upload.parse_id_from_path()?;
-        let draft = move |reader: &EventReader<'_>| {
-            let edit = begin_edit_with_lazy_view(reader, name)?.reserve_tombstone_version();
-            let is_live = reader.contributions().is_live(&edit.entry)?;
-            Ok((edit.merge(reader.events, b"{}".to_vec(), false, Revision::default())?, is_live))
-        };
-        let (pending, is_live) = api.run_as_caller(&upload.writer, draft).await?;
-
-        // Save the draft first, because it cannot be based on a withdrawn version.
-        let event = save_submit_or_publish(&api, &upload.writer, pending).await?.event;
-
-        let mut text = "Event unpublished: it is a draft now.".to_owned();
-        if is_live {
-            withdraw_event(&api, &upload.writer, event, "unpublished by its organisation").await?;
-            text = format!("{text} {WITHDRAWN}");
-        }
-        Ok(build_response_with_id(&api, uri.path(), &event, &text))
+    let name = upload.parse_id_from_path()?;
+    let draft = move |reader: &EventReader<'_>| {
+        let edit = begin_edit_with_lazy_view(reader, name)?.reserve_tombstone_version();
+        let is_live = reader.contributions().is_live(&edit.entry)?;
+        Ok((edit.merge(reader.events, b"{}".to_vec(), false, Revision::default())?, is_live))
     };
-    spawn_and_delay_not_found(work).await
+    let (pending, is_live) = api.run_as_caller(&upload.writer, draft).await?;
+
+    // Save the draft first, because it cannot be based on a withdrawn version.
+    let event = save_submit_or_publish(&api, &upload.writer, pending).await?.event;
+
+    let mut text = "Event unpublished: it is a draft now.".to_owned();
+    if is_live {
+        withdraw_event(&api, &upload.writer, event, "unpublished by its organisation").await?;
+        text = format!("{text} {WITHDRAWN}");
+    }
+    Ok(build_response_with_id(&api, uri.path(), &event, &text))
 }
 
 /// Deletes an event with its draft, and withdraws its published versions with class `error`.
@@ -326,18 +311,15 @@ pub(super) async fn unpublish_event(State(api): Api, OriginalUri(uri): OriginalU
     responses((status = 200, description = "The event is deleted, and no hub serves it.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn delete_event(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    let work = async move {
-        let name = upload.parse_id_from_path()?;
-        let (event, is_live) = api.run_as_caller(&upload.writer, move |reader| delete_draft(reader, name)).await?;
+    let name = upload.parse_id_from_path()?;
+    let (event, is_live) = api.run_as_caller(&upload.writer, move |reader| delete_draft(reader, name)).await?;
 
-        let mut text = "Event deleted.".to_owned();
-        if is_live {
-            withdraw_event(&api, &upload.writer, event, "deleted by its organisation").await?;
-            text = format!("{text} {WITHDRAWN}");
-        }
-        Ok(build_response_with_id(&api, uri.path(), &event, &text))
-    };
-    spawn_and_delay_not_found(work).await
+    let mut text = "Event deleted.".to_owned();
+    if is_live {
+        withdraw_event(&api, &upload.writer, event, "deleted by its organisation").await?;
+        text = format!("{text} {WITHDRAWN}");
+    }
+    Ok(build_response_with_id(&api, uri.path(), &event, &text))
 }
 
 /// Deletes the unpublished version of an event of the caller's organisation. Returns whether a published one remains.
@@ -411,7 +393,7 @@ pub(super) async fn list_or_add_events(api: Api, caller: Caller, mut request: Re
         }
 
         let upload = Upload::from_request(request, &api.0).await?;
-        return add_event(api, upload).await;
+        return Ok(finish_write(add_event(api, upload)).await);
     }
 
     let headers = request.headers().clone();

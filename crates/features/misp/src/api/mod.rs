@@ -25,6 +25,8 @@ mod upload;
 
 use std::sync::Arc;
 
+use axum::extract::Request;
+use axum::middleware::{Next, from_fn};
 use utoipa::PartialSchema;
 use utoipa::openapi::path::{ParameterBuilder, ParameterIn, PathItem};
 use utoipa::openapi::{OpenApi, Required};
@@ -39,142 +41,136 @@ pub(crate) use self::saving::{collect_recipient_countries, format_withholding_re
 pub(crate) use self::state::ApiState;
 pub(crate) use self::streams::StreamLimit;
 
-/// Builds the router for all of MISP's REST API, so that PyMISP and MISP servers can use the hub unchanged. Clients
-/// put parameters into the path (`/events/view/7/deleted:1`), so `add_named_parameter_paths` gives a route a wildcard
-/// tail. `with_path_alias` serves a route under a second path.
+/// Builds the router for all of MISP's REST API, so that PyMISP and MISP servers can use the hub unchanged.
 pub(crate) fn routes() -> OpenApiRouter<Arc<ApiState>> {
-    // The server and the caller's account.
-    let mut router = OpenApiRouter::new()
-        .routes(routes!(session::get_version_and_permissions))
-        .routes(routes!(session::get_recommended_pymisp_version))
-        .routes(routes!(session::serve_attribute_types))
-        .routes(routes!(session::echo_connection_test))
-        .routes(routes!(session::view_own_user))
-        .routes(routes!(session::list_own_user))
-        .routes(routes!(session::list_own_role));
-
-    // Whole events.
-    router = router
-        .routes(add_named_parameter_paths(routes!(events::list_events)))
-        .routes(routes!(event_writes::list_or_add_events))
-        .routes(add_named_parameter_paths(routes!(events::view)))
-        .routes(routes!(events::serve_manifest))
-        .routes(routes!(events::serve_event_file))
-        .routes(add_named_parameter_paths(routes!(event_writes::add_event)))
-        .routes(add_named_parameter_paths(routes!(event_writes::edit_event)))
-        .routes(add_named_parameter_paths(routes!(event_writes::publish_or_submit_event)))
-        .routes(routes!(event_writes::publish_event_alias))
-        .routes(add_named_parameter_paths(routes!(event_writes::unpublish_event)))
-        .routes(add_named_parameter_paths(routes!(event_writes::delete_event)))
-        .routes(routes!(session::select_events_to_push))
-        .routes(routes!(session::advertise_report_support))
-        .routes(routes!(events::view_event_alias))
-        .routes(routes!(event_writes::edit_event_alias))
-        .routes(routes!(event_writes::delete_event_alias));
-
-    // Single elements of an event.
-    router = router
-        .routes(routes!(element_routes::view_attribute))
-        .routes(add_named_parameter_paths(routes!(element_routes::add_attribute)))
-        .routes(add_named_parameter_paths(routes!(element_routes::edit_attribute)))
-        .routes(add_named_parameter_paths(routes!(element_routes::delete_attribute)))
-        .routes(routes!(element_routes::restore))
-        .routes(routes!(samples::upload_samples))
-        .routes(routes!(samples::download_file))
-        .routes(add_named_parameter_paths(routes!(element_routes::import_or_preview_free_text)))
-        .routes(routes!(element_routes::view_object))
-        .routes(add_named_parameter_paths(routes!(element_routes::add_object)))
-        .routes(routes!(element_routes::edit_object))
-        .routes(add_named_parameter_paths(routes!(element_routes::delete_object)))
-        .routes(routes!(element_routes::add_reference))
-        .routes(add_named_parameter_paths(routes!(element_routes::delete_reference)))
-        .routes(add_named_parameter_paths(routes!(element_routes::serve_report_list)))
-        .routes(routes!(element_routes::view_report))
-        .routes(routes!(element_routes::add_report))
-        .routes(routes!(element_routes::edit_report))
-        .routes(add_named_parameter_paths(routes!(element_routes::delete_report)));
-
-    // Analysts' notes and opinions, and proposed changes to attributes.
-    router = router
-        .routes(routes!(analyst_data::list_modification_times))
-        .routes(add_named_parameter_paths(routes!(analyst_data::list_published_items)))
-        .routes(routes!(analyst_data::view_item))
-        .routes(routes!(analyst_data::select_items_to_push))
-        .routes(routes!(analyst_data::import_pushed_item))
-        .routes(routes!(analyst_data::add_item))
-        .routes(routes!(analyst_data::edit_item))
-        .routes(routes!(analyst_data::delete_item))
-        .routes(add_named_parameter_paths(routes!(proposals::list_proposals)))
-        .routes(add_named_parameter_paths(routes!(proposals::list_proposals_alias)))
-        .routes(routes!(proposals::view))
-        .routes(routes!(proposals::import_pushed_proposals))
-        .routes(routes!(proposals::propose_new_attribute))
-        .routes(routes!(proposals::propose_attribute_change))
-        .routes(routes!(proposals::propose_attribute_deletion))
-        .routes(routes!(proposals::accept))
-        .routes(routes!(proposals::discard));
-
-    // Custom clusters and tagging.
-    router = router
-        .routes(routes!(clusters::import_pushed_clusters))
-        .routes(routes!(clusters::search))
-        .routes(routes!(clusters::view_cluster))
-        .routes(routes!(tags::attach_tag))
-        .routes(routes!(tags::remove_tag));
-
-    // Searches and exports.
-    router = router
-        .routes(with_path_alias("/events/restSearch.json", add_named_parameter_paths(routes!(search::search_events))))
-        .routes(with_path_alias(
-            "/attributes/restSearch.json",
-            add_named_parameter_paths(routes!(search::search_attributes)),
-        ))
-        .routes(with_path_alias("/objects/restSearch.json", add_named_parameter_paths(routes!(search::search_objects))))
-        .routes(add_named_parameter_paths(routes!(search::download_block_list)))
-        .routes(add_named_parameter_paths(routes!(search::download_zeek_intelligence)))
-        .routes(add_named_parameter_paths(routes!(search::download_csv)))
-        .routes(add_named_parameter_paths(routes!(search::download_suricata_rules)))
-        .routes(add_named_parameter_paths(routes!(search::download_stix_bundle)))
-        .routes(routes!(find::find_events_by_value))
-        .routes(routes!(tags::list_warning_lists))
-        .routes(routes!(tags::look_up_values));
-
-    // Sightings: reports that a value was seen.
-    router = router
-        .routes(routes!(sightings::add))
-        .routes(routes!(sightings::add_to_attribute))
-        .routes(routes!(sightings::delete))
-        .routes(routes!(sightings::list_for_event_or_attribute))
-        .routes(routes!(sightings::list_all_visible))
-        .routes(routes!(sightings::search))
-        .routes(routes!(sightings::search_by_event_or_attribute))
-        .routes(routes!(sightings::select_known_uuids))
-        .routes(routes!(sightings::import_pushed_sightings));
-
-    // Reference lists.
-    router = router
-        .routes(routes!(session::serve_empty_server_list))
-        .routes(routes!(session::serve_empty_feed_list))
-        .routes(routes!(session::serve_empty_template_list))
-        .routes(with_path_alias("/tags", routes!(tags::list_visible_tags)))
-        .routes(routes!(tags::search))
-        .routes(routes!(tags::validate_and_echo_tag))
-        .routes(routes!(tags::list_sync_filter_choices))
-        .routes(routes!(session::view_organisation))
-        .routes(with_path_alias("/galaxies", add_named_parameter_paths(routes!(clusters::list_galaxies))))
-        .routes(routes!(clusters::view_galaxy))
-        .routes(with_path_alias("/taxonomies", routes!(tags::list_taxonomies)))
-        .routes(routes!(tags::view_taxonomy))
-        .routes(with_path_alias("/sharing_groups", routes!(session::list_groups)))
-        .routes(routes!(session::list_groups_alias))
-        .routes(routes!(session::view_group))
-        .routes(with_path_alias(
-            "/organisations",
-            add_named_parameter_paths(routes!(session::list_host_and_own_organisations)),
-        ));
-
+    let all = list_plain_routes().chain(list_event_writes().map(detach_from_client));
+    let mut router = all.fold(OpenApiRouter::new(), OpenApiRouter::routes);
     describe_id_parameters(router.get_openapi_mut());
     router
+}
+
+fn list_plain_routes() -> impl Iterator<Item = Route> {
+    let routes = [
+        routes!(session::get_version_and_permissions),
+        routes!(session::get_recommended_pymisp_version),
+        routes!(session::serve_attribute_types),
+        routes!(session::echo_connection_test),
+        routes!(session::view_own_user),
+        routes!(session::list_own_user),
+        routes!(session::list_own_role),
+        routes!(event_writes::list_or_add_events),
+        routes!(events::serve_manifest),
+        routes!(events::serve_event_file),
+        routes!(session::advertise_report_support),
+        routes!(events::view_event_alias),
+        routes!(element_routes::view_attribute),
+        routes!(samples::download_file),
+        routes!(element_routes::view_object),
+        routes!(element_routes::view_report),
+        routes!(analyst_data::list_modification_times),
+        routes!(analyst_data::view_item),
+        routes!(analyst_data::select_items_to_push),
+        routes!(proposals::view),
+        routes!(clusters::search),
+        routes!(clusters::view_cluster),
+        routes!(find::find_events_by_value),
+        routes!(tags::list_warning_lists),
+        routes!(tags::look_up_values),
+        routes!(sightings::add),
+        routes!(sightings::add_to_attribute),
+        routes!(sightings::delete),
+        routes!(sightings::list_for_event_or_attribute),
+        routes!(sightings::list_all_visible),
+        routes!(sightings::search),
+        routes!(sightings::search_by_event_or_attribute),
+        routes!(sightings::select_known_uuids),
+        routes!(sightings::import_pushed_sightings),
+        routes!(session::serve_empty_server_list),
+        routes!(session::serve_empty_feed_list),
+        routes!(session::serve_empty_template_list),
+        routes!(tags::search),
+        routes!(tags::validate_and_echo_tag),
+        routes!(tags::list_sync_filter_choices),
+        routes!(session::view_organisation),
+        routes!(clusters::view_galaxy),
+        routes!(tags::view_taxonomy),
+        routes!(session::list_groups_alias),
+        routes!(session::view_group),
+    ];
+    let with_parameters = [
+        routes!(events::list_events),
+        routes!(events::view),
+        routes!(element_routes::serve_report_list),
+        routes!(analyst_data::list_published_items),
+        routes!(proposals::list_proposals),
+        routes!(proposals::list_proposals_alias),
+        routes!(search::download_block_list),
+        routes!(search::download_zeek_intelligence),
+        routes!(search::download_csv),
+        routes!(search::download_suricata_rules),
+        routes!(search::download_stix_bundle),
+    ];
+    let with_aliases = [
+        with_path_alias("/events/restSearch.json", add_named_parameter_paths(routes!(search::search_events))),
+        with_path_alias("/attributes/restSearch.json", add_named_parameter_paths(routes!(search::search_attributes))),
+        with_path_alias("/objects/restSearch.json", add_named_parameter_paths(routes!(search::search_objects))),
+        with_path_alias("/tags", routes!(tags::list_visible_tags)),
+        with_path_alias("/galaxies", add_named_parameter_paths(routes!(clusters::list_galaxies))),
+        with_path_alias("/taxonomies", routes!(tags::list_taxonomies)),
+        with_path_alias("/sharing_groups", routes!(session::list_groups)),
+        with_path_alias("/organisations", add_named_parameter_paths(routes!(session::list_host_and_own_organisations))),
+    ];
+    routes.into_iter().chain(with_parameters.map(add_named_parameter_paths)).chain(with_aliases)
+}
+
+/// The routes that change an event in several steps, and must not stop between them.
+fn list_event_writes() -> impl Iterator<Item = Route> {
+    let routes = [
+        routes!(event_writes::publish_event_alias),
+        routes!(session::select_events_to_push),
+        routes!(event_writes::edit_event_alias),
+        routes!(event_writes::delete_event_alias),
+        routes!(element_routes::restore),
+        routes!(samples::upload_samples),
+        routes!(element_routes::edit_object),
+        routes!(element_routes::add_reference),
+        routes!(element_routes::add_report),
+        routes!(element_routes::edit_report),
+        routes!(analyst_data::import_pushed_item),
+        routes!(analyst_data::add_item),
+        routes!(analyst_data::edit_item),
+        routes!(analyst_data::delete_item),
+        routes!(proposals::import_pushed_proposals),
+        routes!(proposals::propose_new_attribute),
+        routes!(proposals::propose_attribute_change),
+        routes!(proposals::propose_attribute_deletion),
+        routes!(proposals::accept),
+        routes!(proposals::discard),
+        routes!(clusters::import_pushed_clusters),
+        routes!(tags::attach_tag),
+        routes!(tags::remove_tag),
+    ];
+    let with_parameters = [
+        routes!(event_writes::add_event),
+        routes!(event_writes::edit_event),
+        routes!(event_writes::publish_or_submit_event),
+        routes!(event_writes::unpublish_event),
+        routes!(event_writes::delete_event),
+        routes!(element_routes::add_attribute),
+        routes!(element_routes::edit_attribute),
+        routes!(element_routes::delete_attribute),
+        routes!(element_routes::import_or_preview_free_text),
+        routes!(element_routes::add_object),
+        routes!(element_routes::delete_object),
+        routes!(element_routes::delete_reference),
+        routes!(element_routes::delete_report),
+    ];
+    routes.into_iter().chain(with_parameters.map(add_named_parameter_paths))
+}
+
+fn detach_from_client((schemas, paths, router): Route) -> Route {
+    let finish = |request: Request, next: Next| saving::finish_write(next.run(request));
+    (schemas, paths, router.route_layer(from_fn(finish)))
 }
 
 type Route = UtoipaMethodRouter<Arc<ApiState>>;

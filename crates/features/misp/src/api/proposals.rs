@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::editing::{AnnotationEdit, NOT_THEIRS, PendingVersion, begin_edit, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::{self, MispParams};
-use super::saving::{build_success_response, prepare_and_save, spawn_and_delay_not_found};
+use super::saving::{build_success_response, prepare_and_save};
 use super::state::ResponseItems;
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
@@ -157,21 +157,18 @@ pub(super) async fn view(State(api): Api, caller: Caller, params: MispParams) ->
     responses((status = 200, description = "The number of new or changed proposals.", body = Value))
 )]
 pub(super) async fn import_pushed_proposals(State(api): Api, upload: Upload) -> JsonResult {
-    let work = async move {
-        let name = upload.parse_id_from_path()?;
-        let pushed = params::parse_json_within_limit::<Vec<Fields>>(&upload.body)?;
-        let (stored, failed) =
-            prepare_and_save(&api, &upload.writer, move |reader| merge_pushed_proposals(reader, name, &pushed)).await?;
-        let message = match (stored, failed) {
-            (0, 0) => "Nothing to update.".to_owned(),
-            (_, 0) => format!("{stored} Proposal(s) added."),
-            _ => format!(
-                "{failed} of the proposals could not be saved: they are incomplete, or their attribute was not found."
-            ),
-        };
-        Ok(Json(json!({ "success": failed == 0, "message": message, "counter": stored })))
+    let name = upload.parse_id_from_path()?;
+    let pushed = params::parse_json_within_limit::<Vec<Fields>>(&upload.body)?;
+    let (stored, failed) =
+        prepare_and_save(&api, &upload.writer, move |reader| merge_pushed_proposals(reader, name, &pushed)).await?;
+    let message = match (stored, failed) {
+        (0, 0) => "Nothing to update.".to_owned(),
+        (_, 0) => format!("{stored} Proposal(s) added."),
+        _ => format!(
+            "{failed} of the proposals could not be saved: they are incomplete, or their attribute was not found."
+        ),
     };
-    spawn_and_delay_not_found(work).await
+    Ok(Json(json!({ "success": failed == 0, "message": message, "counter": stored })))
 }
 
 /// Shares proposals that a connector has read. Those on an event that is hidden or gone are dropped.
@@ -305,9 +302,7 @@ fn find_attributes_targeted_by_proposals(
 )]
 pub(super) async fn propose_new_attribute(State(api): Api, upload: Upload) -> JsonResult {
     let given = upload.parse_fields(PROPOSAL)?;
-    Ok(Json(
-        json!({ PROPOSAL.key(): spawn_and_delay_not_found(save_proposal(api, upload, ElementKind::Event, given)).await? }),
-    ))
+    Ok(Json(json!({ PROPOSAL.key(): save_proposal(api, upload, ElementKind::Event, given).await? })))
 }
 
 /// Proposes to change an attribute.
@@ -321,9 +316,7 @@ pub(super) async fn propose_new_attribute(State(api): Api, upload: Upload) -> Js
 )]
 pub(super) async fn propose_attribute_change(State(api): Api, upload: Upload) -> JsonResult {
     let given = upload.parse_fields(PROPOSAL)?;
-    Ok(Json(
-        json!({ PROPOSAL.key(): spawn_and_delay_not_found(save_proposal(api, upload, ElementKind::Attribute, given)).await? }),
-    ))
+    Ok(Json(json!({ PROPOSAL.key(): save_proposal(api, upload, ElementKind::Attribute, given).await? })))
 }
 
 /// Proposes to delete an attribute.
@@ -340,7 +333,7 @@ pub(super) async fn propose_attribute_deletion(
     upload: Upload,
 ) -> JsonResult {
     let given = Fields::from_iter([("proposal_to_delete".to_owned(), true.into())]);
-    spawn_and_delay_not_found(save_proposal(api, upload, ElementKind::Attribute, given)).await?;
+    save_proposal(api, upload, ElementKind::Attribute, given).await?;
     Ok(build_success_response(uri.path(), "The proposal to delete the attribute has been saved"))
 }
 
@@ -397,7 +390,7 @@ fn prepare_proposal(
     responses((status = 200, description = "The proposal was applied to the draft.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    spawn_and_delay_not_found(accept_or_discard_proposal(api, upload, Resolution::Accept)).await?;
+    accept_or_discard_proposal(api, upload, Resolution::Accept).await?;
     Ok(build_success_response(uri.path(), "Proposed change accepted."))
 }
 
@@ -409,7 +402,7 @@ pub(super) async fn accept(State(api): Api, OriginalUri(uri): OriginalUri, uploa
     responses((status = 200, description = "The proposal was closed.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn discard(State(api): Api, OriginalUri(uri): OriginalUri, upload: Upload) -> JsonResult {
-    spawn_and_delay_not_found(accept_or_discard_proposal(api, upload, Resolution::Discard)).await?;
+    accept_or_discard_proposal(api, upload, Resolution::Discard).await?;
     Ok(build_success_response(uri.path(), "Proposal discarded."))
 }
 

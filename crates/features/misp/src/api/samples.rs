@@ -21,7 +21,6 @@ use zip::write::SimpleFileOptions;
 
 use super::error::{ApiError, Result};
 use super::params::{MispParams, list_items, parse_body_fields, pick_fields};
-use super::saving::spawn_and_delay_not_found;
 use super::upload::Upload;
 use super::{Api, JsonResult, elements};
 use crate::reader::{EventReader, ListingScope};
@@ -46,11 +45,8 @@ pub(super) async fn upload_samples(State(api): Api, mut upload: Upload) -> JsonR
     let body = std::mem::take(&mut upload.body);
     let build = move |_: &EventReader<'_>, _: &ServedEvent| build_file_objects(&parse_body_fields(&body)?).map(Some);
 
-    let work = async move {
-        let _turn = api.samples.get_or_create(upload.writer.organisation.uuid).acquire_owned().await;
-        elements::add_elements_to_event(&api, &upload, ElementKind::Object, build).await
-    };
-    spawn_and_delay_not_found(work).await?;
+    let _turn = api.samples.get_or_create(upload.writer.organisation.uuid).acquire_owned().await;
+    elements::add_elements_to_event(&api, &upload, ElementKind::Object, build).await?;
 
     let url = format!("/events/view/{id}");
     Ok(Json(json!({ "name": "Success", "message": "The samples were saved.", "url": url, "id": id })))

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use cresset_gateway::Caller;
+use cresset_gateway::limits::pad_latency;
+use cresset_gateway::{Caller, HttpError};
 use cresset_hub::access::AccessAction;
 use cresset_hub::error::ServiceError;
 use cresset_hub::order::PublishParameters;
@@ -26,7 +27,6 @@ use super::ApiState;
 use super::editing::PendingVersion;
 use super::error::{ApiError, Result, forbidden_error};
 use super::events::stream_event;
-use super::state::delay_if_not_found;
 use crate::contributions::{Contribution, ContributionEntry, ContributionStatus};
 use crate::reader::{EventReader, EventView};
 
@@ -42,11 +42,15 @@ pub(super) struct SavedEvent {
 }
 
 /// Finishes a write even if the client disconnects, and pads not-found latency.
-pub(super) async fn spawn_and_delay_not_found<T: Send + 'static>(
-    work: impl Future<Output = Result<T>> + Send + 'static,
-) -> Result<T> {
+pub(super) async fn finish_write(
+    work: impl Future<Output: IntoResponse + Send + 'static> + Send + 'static,
+) -> Response {
     let started = Instant::now();
-    delay_if_not_found(started, cresset_tasks::spawn(work).await.map_err(|_| ApiError::interrupted())?).await
+    let response = cresset_tasks::spawn(work).await.map_err(|_| ApiError::interrupted()).into_response();
+    if response.extensions().get().is_some_and(HttpError::is_not_found) {
+        pad_latency(started).await;
+    }
+    response
 }
 
 pub(super) async fn run_blocking_with_state<T: Send + 'static>(

@@ -23,7 +23,6 @@ use tokio::time::Instant;
 
 use super::error::{ApiError, Result};
 use super::params::MispParams;
-use super::saving::spawn_and_delay_not_found;
 use super::upload::Upload;
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::ids::{account_organisation, host_organisation};
@@ -367,17 +366,14 @@ fn deserialize_timestamp<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::
     extensions(("x-only-reads" = json!(true)))
 )]
 pub(super) async fn select_events_to_push(State(api): Api, upload: Upload) -> Result<Json<Vec<String>>> {
-    let work = async move {
-        let Upload { writer, body, _permit, .. } = upload;
-        let offers: Vec<PushOffer> = serde_json::from_slice(&body)
-            .map_err(|_| ApiError::bad_request("The body is not a list of events with `uuid` and `timestamp`."))?;
+    let Upload { writer, body, _permit, .. } = upload;
+    let offers: Vec<PushOffer> = serde_json::from_slice(&body)
+        .map_err(|_| ApiError::bad_request("The body is not a list of events with `uuid` and `timestamp`."))?;
 
-        let started = Instant::now();
-        let wanted = api.run_as_caller(&writer, move |reader| select_wanted_events(reader, offers)).await?;
-        pad_latency(started).await;
-        Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
-    };
-    spawn_and_delay_not_found(work).await
+    let started = Instant::now();
+    let wanted = api.run_as_caller(&writer, move |reader| select_wanted_events(reader, offers)).await?;
+    pad_latency(started).await;
+    Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
 }
 
 /// Keeps the offered events that the server should push. A hidden event is treated like an absent one.

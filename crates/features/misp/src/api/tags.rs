@@ -23,7 +23,7 @@ use serde_json::{Map, Value, json};
 use super::elements::{EditedElement, ElementChange, edit_own_element, element_to_json};
 use super::error::{ApiError, Result};
 use super::params::{self, MispParams};
-use super::saving::{build_success_response, spawn_and_delay_not_found};
+use super::saving::build_success_response;
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::local_tags::LocalTagsError;
 use crate::reader::{EventReader, ListingScope};
@@ -188,28 +188,25 @@ const TAGGABLE: [ElementKind; 3] = [ElementKind::Event, ElementKind::Attribute, 
 )]
 pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, request: TaggingRequest) -> JsonResult {
     let TaggingRequest { caller, element, tag, is_local } = request;
-    let work = async move {
-        let name = tag.clone();
-        let attach_local =
-            move |api: &ApiState, organisation, event| api.events.local_tags.attach(organisation, event, &name);
-        if change_foreign_event_local_tags(&api, &caller, element, attach_local).await?.is_some() {
-            return Ok(build_success_response(uri.path(), &format!("Local tag {tag} successfully attached.")));
-        }
+    let name = tag.clone();
+    let attach_local =
+        move |api: &ApiState, organisation, event| api.events.local_tags.attach(organisation, event, &name);
+    if change_foreign_event_local_tags(&api, &caller, element, attach_local).await?.is_some() {
+        return Ok(build_success_response(uri.path(), &format!("Local tag {tag} successfully attached.")));
+    }
 
-        let name = tag.clone();
-        let attach = move |element: &Element<'_>| {
-            let change = element.change(ElementEdit::Tag { name: &name, is_local })?;
-            Ok(if is_local { ElementChange::Local(change) } else { ElementChange::Merge(change) })
-        };
-        let changed = edit_own_element(&api, require_write_access(&caller)?, &TAGGABLE, element, attach).await?;
-
-        let scope = if is_local { "Local" } else { "Global" };
-        Ok(build_success_response(
-            uri.path(),
-            &format!("{scope} tag {tag} successfully attached to {}.", format_element_name(&changed)),
-        ))
+    let name = tag.clone();
+    let attach = move |element: &Element<'_>| {
+        let change = element.change(ElementEdit::Tag { name: &name, is_local })?;
+        Ok(if is_local { ElementChange::Local(change) } else { ElementChange::Merge(change) })
     };
-    spawn_and_delay_not_found(work).await
+    let changed = edit_own_element(&api, require_write_access(&caller)?, &TAGGABLE, element, attach).await?;
+
+    let scope = if is_local { "Local" } else { "Global" };
+    Ok(build_success_response(
+        uri.path(),
+        &format!("{scope} tag {tag} successfully attached to {}.", format_element_name(&changed)),
+    ))
 }
 
 /// Removes a tag from an event, attribute or object.
@@ -222,24 +219,21 @@ pub(super) async fn attach_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
 )]
 pub(super) async fn remove_tag(State(api): Api, OriginalUri(uri): OriginalUri, request: TaggingRequest) -> JsonResult {
     let TaggingRequest { caller, element, tag, .. } = request;
-    let work = async move {
-        // On another organisation's event, only a local tag can be removed.
-        let name = tag.clone();
-        let remove_local =
-            move |api: &ApiState, organisation, event| api.events.local_tags.remove(organisation, event, &name);
-        match change_foreign_event_local_tags(&api, &caller, element, remove_local).await? {
-            Some(true) => return Ok(build_success_response(uri.path(), &format!("Tag {tag} successfully removed."))),
-            Some(false) => return Err(ApiError::bad_request("Your organisation has not attached this tag.")),
-            None => {}
-        }
+    // On another organisation's event, only a local tag can be removed.
+    let name = tag.clone();
+    let remove_local =
+        move |api: &ApiState, organisation, event| api.events.local_tags.remove(organisation, event, &name);
+    match change_foreign_event_local_tags(&api, &caller, element, remove_local).await? {
+        Some(true) => return Ok(build_success_response(uri.path(), &format!("Tag {tag} successfully removed."))),
+        Some(false) => return Err(ApiError::bad_request("Your organisation has not attached this tag.")),
+        None => {}
+    }
 
-        let changed = untag_own_element(&api, &caller, element, &tag).await?;
-        Ok(build_success_response(
-            uri.path(),
-            &format!("Tag {tag} successfully removed from {}.", format_element_name(&changed)),
-        ))
-    };
-    spawn_and_delay_not_found(work).await
+    let changed = untag_own_element(&api, &caller, element, &tag).await?;
+    Ok(build_success_response(
+        uri.path(),
+        &format!("Tag {tag} successfully removed from {}.", format_element_name(&changed)),
+    ))
 }
 
 /// Removes a tag from an element of the caller's organisation.
