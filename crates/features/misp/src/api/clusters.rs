@@ -376,7 +376,6 @@ pub(super) async fn list_galaxies(State(api): Api, caller: Caller, params: MispP
     get,
     path = "/galaxies/view/{galaxy}",
     tag = "Tags",
-    params(("galaxy" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The galaxy.", body = schemas::GalaxyListItem))
 )]
 pub(super) async fn view_galaxy(State(api): Api, caller: Caller, Path(name): Path<String>) -> JsonResult {

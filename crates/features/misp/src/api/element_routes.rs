@@ -45,7 +45,6 @@ pub(super) async fn view_attribute(State(api): Api, caller: Caller, params: Misp
     post,
     path = "/attributes/add/{event}",
     tag = "Elements",
-    params(("event" = String, Path, description = "UUID or number of the event")),
     request_body = Value,
     responses((status = 200, description = "The new attributes.", body = Value))
 )]
@@ -248,7 +247,6 @@ pub(super) async fn view_object(State(api): Api, caller: Caller, params: MispPar
     post,
     path = "/objects/add/{event}",
     tag = "Elements",
-    params(("event" = String, Path, description = "UUID or number of the event")),
     request_body = Value,
     responses((status = 200, description = "The new object.", body = Value))
 )]
@@ -444,7 +442,6 @@ pub(super) async fn view_report(State(api): Api, caller: Caller, params: MispPar
     post,
     path = "/eventReports/add/{event}",
     tag = "Elements",
-    params(("event" = String, Path, description = "UUID or number of the event")),
     request_body = Value,
     responses((status = 200, description = "The new report.", body = Value))
 )]

@@ -296,7 +296,6 @@ fn find_attributes_targeted_by_proposals(
     post,
     path = "/shadowAttributes/add/{event}",
     tag = "Proposals",
-    params(("event" = String, Path, description = "UUID or number of the event")),
     request_body = Value,
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
@@ -310,7 +309,6 @@ pub(super) async fn propose_new_attribute(State(api): Api, upload: Upload) -> Js
     post,
     path = "/shadowAttributes/edit/{attribute}",
     tag = "Proposals",
-    params(("attribute" = String, Path, description = "UUID or number of the attribute")),
     request_body = Value,
     responses((status = 200, description = "Wrapped in `ShadowAttribute`.", body = Value))
 )]
@@ -324,7 +322,6 @@ pub(super) async fn propose_attribute_change(State(api): Api, upload: Upload) ->
     post,
     path = "/shadowAttributes/delete/{attribute}",
     tag = "Proposals",
-    params(("attribute" = String, Path, description = "UUID or number of the attribute")),
     responses((status = 200, description = "The proposal was saved.", body = schemas::MispSuccessResponse))
 )]
 pub(super) async fn propose_attribute_deletion(

@@ -19,86 +19,64 @@ struct TimeFilterParam(Value);
 #[schema(as = Filters)]
 pub(super) struct RestSearchFilters {
     /// Value of an attribute.
-    #[schema(required = false)]
-    value: TermFilterParam,
+    value: Option<TermFilterParam>,
     /// Type of an attribute.
-    #[schema(required = false, rename = "type")]
-    type_name: TermFilterParam,
+    #[schema(rename = "type")]
+    type_name: Option<TermFilterParam>,
     /// Category of an attribute.
-    #[schema(required = false)]
-    category: TermFilterParam,
+    category: Option<TermFilterParam>,
     /// Name of an object.
-    #[schema(required = false)]
-    object_name: TermFilterParam,
+    object_name: Option<TermFilterParam>,
     /// Name of an attribute in its object.
-    #[schema(required = false)]
-    object_relation: TermFilterParam,
+    object_relation: Option<TermFilterParam>,
     /// Whether an attribute is for detection.
-    #[schema(required = false)]
-    to_ids: TermFilterParam,
+    to_ids: Option<TermFilterParam>,
     /// Tags of an attribute or its event.
-    #[schema(required = false)]
-    tags: TermFilterParam,
+    tags: Option<TermFilterParam>,
     /// Tags of the event itself.
-    #[schema(required = false)]
-    event_tags: TermFilterParam,
+    event_tags: Option<TermFilterParam>,
     /// UUID of an event, an object or an attribute.
-    #[schema(required = false)]
-    uuid: TermFilterParam,
+    uuid: Option<TermFilterParam>,
     /// Number or UUID of an event.
-    #[schema(required = false)]
-    eventid: TermFilterParam,
+    eventid: Option<TermFilterParam>,
     /// Part of an event's title.
-    #[schema(required = false)]
-    eventinfo: TermFilterParam,
+    eventinfo: Option<TermFilterParam>,
     /// Who created an event.
-    #[schema(required = false)]
-    org: TermFilterParam,
+    org: Option<TermFilterParam>,
     /// Part of any text.
-    #[schema(required = false)]
-    searchall: TermFilterParam,
+    searchall: Option<TermFilterParam>,
     /// Time of the last change.
-    #[schema(required = false)]
-    timestamp: TimeFilterParam,
+    timestamp: Option<TimeFilterParam>,
     /// When this server received the event.
-    #[schema(required = false)]
-    publish_timestamp: TimeFilterParam,
+    publish_timestamp: Option<TimeFilterParam>,
     /// Earliest event date.
-    #[schema(required = false)]
-    from: TimeFilterParam,
+    from: Option<TimeFilterParam>,
     /// Latest event date.
-    #[schema(required = false)]
-    to: TimeFilterParam,
+    to: Option<TimeFilterParam>,
     /// 1 or `only` returns only deleted elements; `[0, 1]` returns both live and deleted ones.
-    #[schema(required = false)]
-    deleted: Value,
+    deleted: Option<Value>,
     /// Leave attributes and objects out.
-    #[schema(required = false)]
-    metadata: bool,
+    metadata: Option<bool>,
     /// Results per page.
-    #[schema(required = false)]
-    limit: u32,
+    limit: Option<u32>,
     /// Page number, starting at 1.
-    #[schema(required = false)]
-    page: u32,
+    page: Option<u32>,
     /// `json`, `csv`, `text`, `suricata`, `bro`, `cache` or `stix2`.
-    #[schema(required = false, rename = "returnFormat")]
-    return_format: String,
+    #[schema(rename = "returnFormat")]
+    return_format: Option<String>,
     /// In `restSearch`: give each attribute a `decay_score`.
-    #[schema(required = false, rename = "includeDecayScore")]
-    include_decay_score: bool,
+    #[schema(rename = "includeDecayScore")]
+    include_decay_score: Option<bool>,
     /// In `restSearch`: leave out attributes whose score is below the threshold.
-    #[schema(required = false, rename = "excludeDecayed")]
-    exclude_decayed: bool,
+    #[schema(rename = "excludeDecayed")]
+    exclude_decayed: Option<bool>,
     /// In `restSearch`: the threshold for `excludeDecayed`, from 0 to 100; 30 by default.
-    #[schema(required = false)]
-    score: u8,
+    score: Option<u8>,
     /// In `restSearch`: the lowest score. Without it, `text` leaves out stale values; 0 keeps them.
-    #[schema(required = false)]
-    min_score: u8,
+    min_score: Option<u8>,
     /// In `restSearch`: `lifetime` in days, `decay_speed`, `threshold` and `default_base_score`.
-    #[schema(required = false, rename = "modelOverrides")]
-    model_overrides: Value,
+    #[schema(rename = "modelOverrides")]
+    model_overrides: Option<Value>,
 }
 
 /// Options for viewing one event.
@@ -106,14 +84,12 @@ pub(super) struct RestSearchFilters {
 #[schema(as = Shown)]
 pub(super) struct EventViewOptions {
     /// 1 or `[0, 1]` includes deleted elements.
-    #[schema(required = false)]
-    deleted: Value,
+    deleted: Option<Value>,
     /// Leave attributes and objects out.
-    #[schema(required = false)]
-    metadata: bool,
+    metadata: Option<bool>,
     /// 0 omits the correlated events in `RelatedEvent`.
-    #[schema(required = false, rename = "includeEventCorrelations")]
-    include_event_correlations: bool,
+    #[schema(rename = "includeEventCorrelations")]
+    include_event_correlations: Option<bool>,
 }
 
 /// One event in MISP's own form.
@@ -131,8 +107,7 @@ pub(super) struct Event {
     /// Globally unique identifier.
     uuid: String,
     /// The event's title.
-    #[schema(required = false)]
-    info: Value,
+    info: Option<Value>,
     /// Whether the event is published.
     published: bool,
     /// The event's version, in POSIX seconds.
@@ -168,11 +143,10 @@ pub(super) struct Attribute {
     /// Numeric id of the attribute's event.
     event_id: String,
     /// For example `ip-dst`.
-    #[schema(required = false, rename = "type")]
-    type_name: Value,
+    #[schema(rename = "type")]
+    type_name: Option<Value>,
     /// The attribute's value.
-    #[schema(required = false)]
-    value: Value,
+    value: Option<Value>,
     /// Its tags.
     #[schema(required = false, rename = "Tag")]
     tags: Vec<Tag>,
@@ -187,8 +161,7 @@ pub(super) struct Object {
     /// Globally unique identifier.
     uuid: String,
     /// Name of its template.
-    #[schema(required = false)]
-    name: Value,
+    name: Option<Value>,
     /// The object's attributes.
     #[schema(rename = "Attribute")]
     attributes: Vec<Attribute>,
@@ -198,8 +171,7 @@ pub(super) struct Object {
 #[derive(ToSchema)]
 pub(super) struct Tag {
     /// For example `tlp:green`.
-    #[schema(required = false)]
-    name: Value,
+    name: Option<Value>,
 }
 
 /// An organisation.
@@ -248,8 +220,7 @@ pub(super) struct ResultListResponse {
 #[schema(as = Searched)]
 pub(super) struct RestSearchResponse {
     /// A list of events or objects, or `{"Attribute": [..]}`.
-    #[schema(required = false)]
-    response: Value,
+    response: Option<Value>,
     /// `bundle`.
     #[schema(required = false, rename = "type")]
     kind: String,
@@ -298,8 +269,8 @@ pub(super) struct ServerVersionResponse {
 #[schema(as = Echo)]
 pub(super) struct EchoRequest {
     /// Any text.
-    #[schema(required = false, rename = "testString")]
-    text: Value,
+    #[schema(rename = "testString")]
+    text: Option<Value>,
 }
 
 /// The request as the server received it.
@@ -339,8 +310,7 @@ pub(super) struct RoleListItem {
 #[schema(as = GalaxyText)]
 pub(super) struct GalaxyFilter {
     /// Part of a name, type, description or UUID.
-    #[schema(required = false)]
-    value: String,
+    value: Option<String>,
 }
 
 /// A galaxy with its clusters.
@@ -362,8 +332,7 @@ struct Galaxy {
     /// Globally unique identifier.
     uuid: String,
     /// For example `Threat Actor`.
-    #[schema(required = false)]
-    name: Value,
+    name: Option<Value>,
 }
 
 /// The result of adding or editing an event.
@@ -374,8 +343,8 @@ pub(super) struct SaveEventResponse {
     #[schema(rename = "Event")]
     event: Event,
     /// The countries whose hubs receive the event, what is withheld and why, and when it will be sent.
-    #[schema(required = false, rename = "Release")]
-    release: Value,
+    #[schema(rename = "Release")]
+    release: Option<Value>,
 }
 
 /// MISP's success response.
@@ -409,8 +378,7 @@ pub(super) struct ClusterFilters {
 #[schema(as = Creators)]
 pub(super) struct CreatorFilter {
     /// Organisation names; a leading `!` excludes one.
-    #[schema(required = false)]
-    orgc_name: Vec<String>,
+    orgc_name: Option<Vec<String>>,
 }
 
 /// A text with indicators in it.
@@ -420,14 +388,13 @@ pub(super) struct FreeTextImportRequest {
     /// The text.
     value: String,
     /// `true` leaves out what is on a warning list, `"soft"` adds it without `to_ids`.
-    #[schema(required = false, rename = "adhereToWarninglists")]
-    adhere_to_warninglists: Value,
+    #[schema(rename = "adhereToWarninglists")]
+    adhere_to_warninglists: Option<Value>,
     /// The distribution level of the new attributes.
-    #[schema(required = false)]
-    distribution: String,
+    distribution: Option<String>,
     /// List the indicators, and add nothing.
-    #[schema(required = false, rename = "returnMetaAttributes")]
-    return_meta_attributes: bool,
+    #[schema(rename = "returnMetaAttributes")]
+    return_meta_attributes: Option<bool>,
 }
 
 /// A reference from an object.
@@ -458,34 +425,28 @@ pub(super) struct TaggingBody {
     /// Name of the tag.
     tag: String,
     /// Whether only the caller's organisation sees the tag.
-    #[schema(required = false)]
-    local: bool,
+    local: Option<bool>,
 }
 
 /// A new sighting. Identify its attribute by `uuid` or `id`, or give a `value` to match several attributes.
 #[derive(ToSchema)]
 pub(super) struct NewSighting {
     /// The attribute value that was seen.
-    #[schema(required = false)]
-    value: Value,
+    value: Option<Value>,
     /// Several values.
     #[schema(required = false)]
     values: Vec<String>,
     /// UUID of an attribute.
-    #[schema(required = false)]
-    uuid: Value,
+    uuid: Option<Value>,
     /// Number of an attribute.
-    #[schema(required = false)]
-    id: Value,
+    id: Option<Value>,
     /// 0: seen; 1: a false positive; 2: expired.
-    #[schema(required = false, rename = "type")]
-    kind: Value,
+    #[schema(rename = "type")]
+    kind: Option<Value>,
     /// The source of the sighting, such as a sensor.
-    #[schema(required = false)]
-    source: Value,
+    source: Option<Value>,
     /// POSIX seconds; now if absent.
-    #[schema(required = false)]
-    timestamp: Value,
+    timestamp: Option<Value>,
 }
 
 /// A sighting.
@@ -528,59 +489,49 @@ pub(super) struct PushedSighting {
     /// POSIX seconds.
     date_sighting: Value,
     /// 0: seen; 1: a false positive; 2: expired.
-    #[schema(required = false, rename = "type")]
-    kind: Value,
+    #[schema(rename = "type")]
+    kind: Option<Value>,
     /// The source of the sighting, such as a sensor.
-    #[schema(required = false)]
-    source: Value,
+    source: Option<Value>,
 }
 
 /// The event or attribute whose sightings are listed.
 #[derive(ToSchema)]
 pub(super) struct SightingSubject {
     /// `event` or `attribute`.
-    #[schema(required = false)]
-    context: String,
+    context: Option<String>,
     /// Numeric id or UUID of the event or attribute.
     id: Value,
     /// Numeric id, UUID or name of the reporting organisation.
-    #[schema(required = false)]
-    org_id: TermFilterParam,
+    org_id: Option<TermFilterParam>,
 }
 
 /// Filters for sightings.
 #[derive(ToSchema)]
 pub(super) struct SightingFilters {
     /// Numeric ids or UUIDs of events or attributes, depending on the context.
-    #[schema(required = false)]
-    id: Value,
+    id: Option<Value>,
     /// Alias of `id`.
-    #[schema(required = false)]
-    uuid: Value,
+    uuid: Option<Value>,
     /// 0: seen; 1: a false positive; 2: expired.
-    #[schema(required = false, rename = "type")]
-    kind: TermFilterParam,
+    #[schema(rename = "type")]
+    kind: Option<TermFilterParam>,
     /// The source of the sighting, such as a sensor.
-    #[schema(required = false)]
-    source: TermFilterParam,
+    source: Option<TermFilterParam>,
     /// Numeric id, UUID or name of the reporting organisation.
-    #[schema(required = false)]
-    org_id: TermFilterParam,
+    org_id: Option<TermFilterParam>,
     /// Maximum age; 30 days by default, 0 for no limit.
-    #[schema(required = false)]
-    last: TimeFilterParam,
+    last: Option<TimeFilterParam>,
     /// Earliest sighting time.
-    #[schema(required = false)]
-    from: TimeFilterParam,
+    from: Option<TimeFilterParam>,
     /// Latest sighting time.
-    #[schema(required = false)]
-    to: TimeFilterParam,
+    to: Option<TimeFilterParam>,
     /// Include the sighted attribute.
-    #[schema(required = false, rename = "includeAttribute")]
-    with_attribute: bool,
+    #[schema(rename = "includeAttribute")]
+    with_attribute: Option<bool>,
     /// Include the event's metadata.
-    #[schema(required = false, rename = "includeEvent")]
-    with_event: bool,
+    #[schema(rename = "includeEvent")]
+    with_event: Option<bool>,
 }
 
 /// The hub's warning lists.

@@ -269,7 +269,6 @@ pub(super) async fn list_groups_alias(api: Api, caller: Caller) -> Json<Value> {
     get,
     path = "/sharing_groups/view/{group}",
     tag = "Sharing groups",
-    params(("group" = String, Path, description = "UUID or number")),
     responses((status = 200, description = "The sharing group.", body = Value))
 )]
 pub(super) async fn view_group(State(api): Api, account: Caller, Path(name): Path<String>) -> JsonResult {

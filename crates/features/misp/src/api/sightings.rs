@@ -189,7 +189,6 @@ async fn list_sightings(
     post,
     path = "/sightings/filterSightingUuidsForPush/{event}",
     tag = "Sightings",
-    params(("event" = String, Path, description = "UUID or number")),
     request_body = [String],
     responses((status = 200, description = "UUIDs of the known sightings.", body = [String])),
     extensions(("x-only-reads" = json!(true)))
@@ -216,7 +215,6 @@ pub(super) async fn select_known_uuids(
     post,
     path = "/sightings/bulkSaveSightings/{event}",
     tag = "Sightings",
-    params(("event" = String, Path, description = "UUID or number")),
     request_body = [schemas::PushedSighting],
     responses((status = 200, description = "The number of new sightings.", body = Value))
 )]
