@@ -20,7 +20,7 @@ use super::editing::begin_edit;
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::{self, MispParams};
 use super::saving::{build_success_response, prepare_and_save};
-use super::state::RESPONSE_BYTES_MAX;
+use super::state::check_response_size;
 use super::upload::{Upload, is_misp_server};
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::ids::account_organisation;
@@ -47,13 +47,19 @@ pub(super) async fn import_pushed_clusters(
     upload: Upload,
 ) -> JsonResult {
     let writer = &upload.writer;
-    let clusters = parse_pushed_clusters(&upload)?;
+    let organisation = account_organisation(writer);
+    let pushed = params::parse_json_within_limit::<Vec<Value>>(&upload.body)?;
+    let clusters = pushed.iter().map(|cluster| CustomCluster::pushed(cluster, &organisation, upload.is_server));
+    let clusters = clusters.collect::<Result<Vec<_>, _>>();
+    let clusters = clusters.map_err(|error| forbidden_error(format!("Could not import galaxy clusters: {error}.")))?;
     let total = clusters.len();
 
     let mut imported = 0;
     for cluster in clusters.into_iter().map(Arc::new) {
         if api.events.clusters.insert_if_newer(writer, cluster.clone()) {
-            propagate_cluster_to_events(&api, writer, &cluster).await?;
+            // Otherwise the server's next push of this cluster would be ignored.
+            let forget = |_: &ApiError| api.events.clusters.remove(writer, &cluster.tag);
+            propagate_cluster_to_events(&api, writer, &cluster).await.inspect_err(forget)?;
             imported += 1;
         }
     }
@@ -65,46 +71,21 @@ pub(super) async fn import_pushed_clusters(
     ))
 }
 
-/// Parses the clusters of a push. One invalid cluster fails all of them.
-fn parse_pushed_clusters(upload: &Upload) -> Result<Vec<CustomCluster>> {
-    let pushed = params::parse_json_within_limit::<Vec<Value>>(&upload.body)?;
-    let organisation = account_organisation(&upload.writer);
-    let clusters: Result<Vec<_>, _> =
-        pushed.iter().map(|cluster| CustomCluster::pushed(cluster, &organisation, upload.is_server)).collect();
-    clusters.map_err(|error| forbidden_error(format!("Could not import galaxy clusters: {error}.")))
-}
-
 /// Updates the events that are tagged with `cluster`, or with a cluster that relates to it.
 async fn propagate_cluster_to_events(api: &Arc<ApiState>, writer: &Caller, cluster: &CustomCluster) -> Result<()> {
+    let mut related = api.events.clusters.list_pushed_by(writer);
+    related.retain(|other| other.relates_to(&cluster.uuid));
     let mut tags = vec![cluster.tag.clone()];
-    for other in api.events.clusters.list_pushed_by(writer) {
-        if other.relates_to(&cluster.uuid) {
-            tags.push(other.tag.clone());
-        }
-    }
+    tags.extend(related.iter().map(|other| other.tag.clone()));
 
     for tag in tags {
-        if let Err(error) = attach_cluster_to_tagged_events(api, writer, tag).await {
-            // Otherwise the server's next push of this cluster would be ignored.
-            api.events.clusters.remove(writer, &cluster.tag);
-            return Err(error);
+        for event in api.run_as_caller(writer, move |reader| find_tagged_events(reader, &tag)).await? {
+            let amend = move |reader: &EventReader<'_>| {
+                let edit = begin_edit(reader, EventName::Uuid(event))?;
+                Ok((edit.add_separately_sent_elements(reader.events, Revision::default())?, ()))
+            };
+            prepare_and_save(api, writer, amend).await?;
         }
-    }
-    Ok(())
-}
-
-/// Puts a cluster into the organisation's events that have its tag already.
-async fn attach_cluster_to_tagged_events(api: &Arc<ApiState>, writer: &Caller, tag: String) -> Result<()> {
-    let tagged = api.run_as_caller(writer, move |reader| find_tagged_events(reader, &tag)).await?;
-    for event in tagged {
-        let amend = move |reader: &EventReader<'_>| {
-            Ok((
-                begin_edit(reader, EventName::Uuid(event))?
-                    .add_separately_sent_elements(reader.events, Revision::default())?,
-                (),
-            ))
-        };
-        prepare_and_save(api, writer, amend).await?;
     }
     Ok(())
 }
@@ -136,53 +117,35 @@ pub(super) async fn search(State(api): Api, caller: Caller, headers: HeaderMap, 
     let params = params.fields;
     check_search_parameters(&params)?;
     let page = super::state::parse_page(&params)?;
-    let filter = ClusterFilter::from_params(&params);
-    let detail = ClusterDetail::from_request(&params, &caller, &headers);
     let is_server = is_server_or_organisation_account(&caller, &headers);
+    let is_minimal = is_true(params.get("minimal"));
+    // This is how a MISP server asks which of its clusters it needs to push.
+    let is_before_push = is_minimal && params.contains_key("uuid") && caller.may_write() && is_misp_server(&headers);
 
     let work = move |reader: &EventReader<'_>| {
         let reader = &if is_server { reader.for_redistribution() } else { reader.clone() };
-        let matching = collect_clusters(reader, filter.events.as_deref(), &|_| true)?
-            .into_values()
-            .map(|cluster| (cluster.to_fields(), cluster))
-            .filter(|(fields, _)| filter.matches(fields));
+        let events = params.get("eventid").map(to_lowercase_strings);
+        let events = events.map(|ids| Vec::from_iter(ids.iter().filter_map(|id| EventName::parse(id))));
+        let is_match = build_cluster_filter(&params);
+        let clusters = collect_clusters(reader, events.as_deref(), &|_| true)?.into_values();
+        let matching =
+            clusters.map(|cluster| (cluster.to_fields(), cluster.tag)).filter(|(fields, _)| is_match(fields));
 
-        let on_page = matching.skip(page.skipped()).take(page.taken());
-        Ok(on_page.map(|(fields, cluster)| detail.render_cluster(reader, &cluster, fields)).collect::<Vec<_>>())
+        let mut results = Vec::new();
+        for (mut fields, tag) in matching.skip(page.skipped()).take(page.taken()) {
+            if is_minimal {
+                fields.retain(|key, _| ["uuid", "version"].contains(&key.as_str()));
+            }
+            // Copies inside events carry those events' markings and cannot be reused. Report version 0 so the server
+            // pushes the cluster.
+            if is_before_push && reader.events.clusters.get(&reader.account.organisation.uuid, &tag).is_none() {
+                fields.insert("version".into(), "0".into());
+            }
+            results.push(json!({ "GalaxyCluster": fields }));
+        }
+        Ok(results)
     };
-
     Ok(Json(json!({ "response": api.read_bulk(&caller, work).await? })))
-}
-
-/// How much a search says about each cluster.
-#[derive(Clone, Copy)]
-struct ClusterDetail {
-    is_minimal: bool,
-    /// A MISP server is asking which of its clusters it needs to push.
-    is_before_push: bool,
-}
-
-impl ClusterDetail {
-    fn from_request(params: &Fields, caller: &Caller, headers: &HeaderMap) -> Self {
-        let is_minimal = is_true(params.get("minimal"));
-        let is_before_push = is_minimal && params.contains_key("uuid") && caller.may_write() && is_misp_server(headers);
-        Self { is_minimal, is_before_push }
-    }
-
-    /// Turns the fields of a cluster into a search result.
-    fn render_cluster(self, reader: &EventReader<'_>, cluster: &CustomCluster, mut fields: Fields) -> Value {
-        if self.is_minimal {
-            fields.retain(|key, _| ["uuid", "version"].contains(&key.as_str()));
-        }
-
-        // Copies inside events carry those events' markings and cannot be reused. Report version 0 so the server
-        // pushes the cluster.
-        let organisation = &reader.account.organisation.uuid;
-        if self.is_before_push && reader.events.clusters.get(organisation, &cluster.tag).is_none() {
-            fields.insert("version".into(), "0".into());
-        }
-        json!({ "GalaxyCluster": fields })
-    }
 }
 
 /// Rejects the filters and formats that a cluster search does not support.
@@ -199,40 +162,17 @@ fn check_search_parameters(params: &Fields) -> Result<()> {
     Ok(())
 }
 
-/// The filters of a cluster search.
-struct ClusterFilter {
-    /// Set if the search asks for default or unpublished clusters. Every cluster here is custom and published.
-    excludes_all: bool,
-    /// The accepted values of each filtered field.
-    fields: Vec<(&'static str, Vec<String>)>,
-    /// The events to search, or `None` for all.
-    events: Option<Vec<EventName>>,
-}
+fn build_cluster_filter(params: &Fields) -> impl Fn(&Fields) -> bool {
+    // Every cluster here is custom and published.
+    let is_off = |key: &str| params.get(key).is_some_and(|flag| !is_true(Some(flag)));
+    let excludes_all = is_off("custom") || is_off("published") || is_true(params.get("default"));
+    let filters = FIELD_FILTERS.map(|key| Some((key, to_lowercase_strings(params.get(key)?))));
 
-impl ClusterFilter {
-    fn from_params(params: &Fields) -> Self {
-        let is_off = |key: &str| params.get(key).is_some_and(|flag| !is_true(Some(flag)));
-        Self {
-            excludes_all: is_off("custom") || is_off("published") || is_true(params.get("default")),
-            fields: FIELD_FILTERS
-                .into_iter()
-                .filter_map(|key| Some((key, to_lowercase_strings(params.get(key)?))))
-                .collect(),
-            events: params
-                .get("eventid")
-                .map(|ids| to_lowercase_strings(ids).iter().filter_map(|id| EventName::parse(id)).collect()),
-        }
-    }
-
-    fn matches(&self, cluster: &Fields) -> bool {
-        if self.excludes_all {
-            return false;
-        }
-
-        self.fields.iter().all(|(key, accepted)| {
-            let values = to_lowercase_strings(cluster.get(*key).unwrap_or(&Value::Null));
-            values.iter().any(|value| accepted.contains(value))
-        })
+    move |cluster: &Fields| {
+        let has_accepted_value = |(key, accepted): &(&str, Vec<String>)| {
+            to_lowercase_strings(cluster.get(*key).unwrap_or(&Value::Null)).iter().any(|value| accepted.contains(value))
+        };
+        !excludes_all && filters.iter().flatten().all(has_accepted_value)
     }
 }
 
@@ -250,9 +190,12 @@ pub(super) async fn view_cluster(
     params: MispParams,
 ) -> JsonResult {
     let is_server = is_server_or_organisation_account(&caller, &headers);
+    let not_found = || ApiError::not_found("Invalid galaxy cluster");
     let work = move |reader: &EventReader<'_>| {
         let reader = &if is_server { reader.for_redistribution() } else { reader.clone() };
-        Ok(find_cluster(reader, &params.subject)?.to_fields())
+        let name = EventName::parse(&params.subject).ok_or_else(not_found)?;
+        let found = collect_clusters(reader, None, &|uuid| name.is_of(uuid))?.into_values().next();
+        Ok(found.ok_or_else(not_found)?.to_fields())
     };
     let mut fields = api.run_and_delay_not_found(&caller, work).await?;
     if is_server {
@@ -266,81 +209,48 @@ fn is_server_or_organisation_account(caller: &Caller, headers: &HeaderMap) -> bo
     is_misp_server(headers) || caller.kind == ClientKind::Organisation
 }
 
-fn find_cluster(reader: &EventReader<'_>, name: &str) -> Result<CustomCluster> {
-    let not_found = || ApiError::not_found("Invalid galaxy cluster");
-    let name = EventName::parse(name).ok_or_else(not_found)?;
-    collect_clusters(reader, None, &|uuid| name.is_of(uuid))?.into_values().next().ok_or_else(not_found)
-}
-
-/// The best copy of each cluster seen so far.
-#[derive(Default)]
-struct ClusterCollector {
-    clusters: BTreeMap<ObjectUuid, CustomCluster>,
-    bytes: usize,
-}
-
-impl ClusterCollector {
-    /// Adds the wanted clusters of an event. Breaks once they no longer fit into a response.
-    fn add_clusters_of_event(&mut self, event: &EventView, is_wanted: &dyn Fn(&ObjectUuid) -> bool) -> ControlFlow<()> {
-        // Of two visible copies of one version, the one with the wider distribution wins.
-        let rank = |cluster: &CustomCluster| (cluster.version, cluster.distribution());
-
-        for cluster in event.readable_portions().flat_map(|portion| portion.custom_clusters(is_wanted)) {
-            match self.clusters.entry(cluster.uuid) {
-                Entry::Vacant(slot) => self.bytes += slot.insert(cluster).bytes,
-                Entry::Occupied(mut known) if rank(known.get()) < rank(&cluster) => drop(known.insert(cluster)),
-                Entry::Occupied(_) => {}
-            }
-            if self.bytes > RESPONSE_BYTES_MAX {
-                return ControlFlow::Break(());
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
-    /// Adds the clusters that the caller has pushed, where they are newer.
-    fn add_pushed_clusters(&mut self, reader: &EventReader<'_>, is_wanted: &dyn Fn(&ObjectUuid) -> bool) {
-        for pushed in reader.events.clusters.list_pushed_by(reader.account) {
-            let is_newest = self.clusters.get(&pushed.uuid).is_none_or(|known| known.version < pushed.version);
-            if is_wanted(&pushed.uuid) && is_newest {
-                self.clusters.insert(pushed.uuid, CustomCluster::clone(&pushed));
-            }
-        }
-    }
-}
-
 /// Collects the clusters of `events` or, if `None`, of all published events plus the clusters that the caller has pushed.
 fn collect_clusters(
     reader: &EventReader<'_>,
     events: Option<&[EventName]>,
     is_wanted: &dyn Fn(&ObjectUuid) -> bool,
 ) -> Result<BTreeMap<ObjectUuid, CustomCluster>> {
-    let mut collector = ClusterCollector::default();
-    if let Some(events) = events {
-        for name in events {
-            let Some(event) = reader.open_published(*name)? else { continue };
-            if collector.add_clusters_of_event(&event, is_wanted).is_break() {
-                break;
+    let mut clusters = BTreeMap::new();
+    let mut bytes = 0;
+    let mut add_clusters_of = |event: Option<EventView>| {
+        // Of two visible copies of one version, the one with the wider distribution wins.
+        let rank = |cluster: &CustomCluster| (cluster.version, cluster.distribution());
+        for cluster in
+            event.iter().flat_map(EventView::readable_portions).flat_map(|portion| portion.custom_clusters(is_wanted))
+        {
+            match clusters.entry(cluster.uuid) {
+                Entry::Vacant(slot) => bytes += slot.insert(cluster).bytes,
+                Entry::Occupied(mut known) if rank(known.get()) < rank(&cluster) => drop(known.insert(cluster)),
+                Entry::Occupied(_) => {}
             }
+            check_response_size(bytes)?;
         }
-    } else {
-        reader.for_each_index_entry(&IndexSelection::with_kinds([ElementKind::Cluster]), &mut |handle, line| {
-            // Load an event only if its index entry lists a wanted cluster.
-            let has_wanted = line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid));
-            if has_wanted && let Some(event) = reader.load_content(handle)? {
-                return Ok(collector.add_clusters_of_event(&event, is_wanted));
-            }
-            Ok(ControlFlow::Continue(()))
-        })?;
-    }
-    if collector.bytes > RESPONSE_BYTES_MAX {
-        return Err(ApiError::response_too_long());
-    }
+        Ok(())
+    };
 
-    if events.is_none() {
-        collector.add_pushed_clusters(reader, is_wanted);
+    if let Some(events) = events {
+        events.iter().try_for_each(|name| add_clusters_of(reader.open_published(*name)?))?;
+        return Ok(clusters);
     }
-    Ok(collector.clusters)
+    reader.for_each_index_entry(&IndexSelection::with_kinds([ElementKind::Cluster]), |handle, line| {
+        // Load an event only if its index entry lists a wanted cluster.
+        if line.has_element(&|kind, uuid| kind == ElementKind::Cluster && is_wanted(uuid)) {
+            return add_clusters_of(reader.load_content(handle)?);
+        }
+        Ok::<_, ApiError>(())
+    })?;
+
+    for pushed in reader.events.clusters.list_pushed_by(reader.account) {
+        if is_wanted(&pushed.uuid) && clusters.get(&pushed.uuid).is_none_or(|known| known.version < pushed.version) {
+            clusters.insert(pushed.uuid, CustomCluster::clone(&pushed));
+        }
+    }
+    Ok(clusters)
 }
 
 /// One value or a list of them, in lower case.
@@ -389,16 +299,15 @@ async fn collect_galaxies(api: Arc<ApiState>, caller: Caller, mut galaxies: Gala
     let gathered = api.read_bulk(&caller, move |reader| {
         // Most events have only a galaxy's tags, and need not be opened.
         let selection = IndexSelection::any_of([IndexFeature::Type("galaxy".to_owned())]);
-        reader.for_each_index_entry(&selection, &mut |handle, entry| {
+        reader.for_each_index_entry(&selection, |handle, entry| {
             if entry.has_galaxies()
                 && let Some(event) = reader.load_content(handle)?
             {
                 event.readable_portions().for_each(|portion| galaxies.add(&portion));
             }
-            let is_too_long = galaxies.len() > RESPONSE_BYTES_MAX;
-            Ok(if is_too_long { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+            check_response_size(galaxies.len())
         })?;
-        if galaxies.len() > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(galaxies) }
+        Ok(galaxies)
     });
     gathered.await
 }

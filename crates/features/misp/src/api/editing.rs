@@ -116,17 +116,12 @@ pub(super) fn lock_own_event(
         .find_and_reconcile_own_contribution(EventName::Uuid(known.contribution.event))?
         .ok_or_else(ApiError::event_not_found)?;
 
-    let view = open_own_event(reader, &entry)?.ok_or_else(ApiError::event_not_found)?;
-    Ok((entry, view, lock))
-}
-
-/// Opens the draft of `entry` or, if it has none, its published version.
-fn open_own_event(reader: &EventReader<'_>, entry: &ContributionEntry) -> Result<Option<EventView>> {
-    Ok(match entry.contribution.state {
-        ContributionStatus::Published if reader.contributions().find_published_version(entry)?.is_none() => None,
-        ContributionStatus::Published => reader.open_own_published(entry)?,
-        _ => reader.open_draft(entry)?,
-    })
+    let view = match entry.contribution.state {
+        ContributionStatus::Published if reader.contributions().find_published_version(&entry)?.is_none() => None,
+        ContributionStatus::Published => reader.open_own_published(&entry)?,
+        _ => reader.open_draft(&entry)?,
+    };
+    Ok((entry, view.ok_or_else(ApiError::event_not_found)?, lock))
 }
 
 /// Locks an event for editing, or fails at once if somebody else holds the lock.
@@ -186,7 +181,10 @@ impl EventEdit<()> {
         let merged = merge_packed(base, change, &visible, is_push, context);
         drop(visible);
 
-        let mut merged = merged.map_err(convert_merge_error)?;
+        let mut merged = merged.map_err(|error| match error {
+            MergeError::NotNewer => forbidden_error(error.to_string()),
+            MergeError::Unreadable(error) => error.into(),
+        })?;
         merged.document = intake::normalise(merged.document, None)?.document;
         Ok(merged)
     }
@@ -196,13 +194,6 @@ impl EventEdit<()> {
 fn pack_view(view: EventView) -> Result<PackedServedEvent> {
     let packed = PackedServedEvent::of(view.portions().map(|portion| portion.map(Cow::into_owned)));
     packed.ok().flatten().ok_or_else(ApiError::event_not_found)
-}
-
-fn convert_merge_error(error: MergeError) -> ApiError {
-    match error {
-        MergeError::NotNewer => forbidden_error(error.to_string()),
-        MergeError::Unreadable(error) => error.into(),
-    }
 }
 
 impl EventEdit {
@@ -253,20 +244,17 @@ impl<S> EventEdit<S> {
     }
 
     pub(super) fn into_version_to_publish(self) -> PendingVersion {
-        let Self { entry, document, authors, lock: _lock, .. } = self;
-        let Contribution { event, version, title, source_version, .. } = entry.contribution.clone();
-        let before = Some(entry.contribution);
-        let document = document.document().into_owned();
+        let previous = self.entry.contribution;
         PendingVersion {
-            event,
-            version,
-            title,
+            event: previous.event,
+            version: previous.version,
+            title: previous.title.clone(),
             is_published: true,
-            document,
-            previous: before,
-            authors,
-            source_version,
-            _lock,
+            document: self.document.document().into_owned(),
+            source_version: previous.source_version,
+            previous: Some(previous),
+            authors: self.authors,
+            _lock: self.lock,
         }
     }
 

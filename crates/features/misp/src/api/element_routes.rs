@@ -9,21 +9,21 @@ use cresset_gateway::Caller;
 use cresset_hub::access::SearchTerm;
 use cresset_interop::benign::Guard;
 use cresset_interop::misp::freetext::{Indicator, indicators};
-use cresset_interop::misp::served::{Element, ElementKind, EventName, Fields, ServedEvent, is_true};
+use cresset_interop::misp::served::{Element, ElementKind, EventName, Fields, ServedEvent, is_true, text_field};
 use cresset_interop::signs;
 use cresset_misp_events::{Editable, ElementEdit, IndexSelection};
-use cresset_protocol::ids::ObjectUuid;
 use cresset_protocol::object::marking::{Pap, Tlp};
 use serde_json::{Value, json};
 
 use super::editing::random_uuid;
 use super::elements::{self, ElementChange, build_attribute_deletions, iter_non_deleted_attributes};
 use super::error::{ApiError, Result, forbidden_error};
-use super::params::MispParams;
+use super::params::{MispParams, pick_fields};
 use super::saving::build_success_response;
 use super::state::ResponseItems;
 use super::upload::Upload;
 use super::{Api, JsonResult, schemas};
+use crate::ids::parse_json_uuid;
 use crate::reader::{EventReader, EventView, ListingScope};
 
 const ATTRIBUTE: ElementKind = ElementKind::Attribute;
@@ -134,7 +134,10 @@ pub(super) async fn import_or_preview_free_text(State(api): Api, upload: Upload)
 
 /// Builds an attribute for each indicator in the posted text that the event does not have yet.
 fn build_new_attributes(event: &ServedEvent, params: &Fields, guard: &Guard) -> Result<Vec<Fields>> {
-    let existing = collect_live_types_and_values(event);
+    let existing = iter_non_deleted_attributes(event.fields());
+    let existing = HashSet::<_>::from_iter(
+        existing.map(|attribute| (text_field(attribute, "type"), text_field(attribute, "value"))),
+    );
     let tags = derive_restricting_tags(params)?;
 
     let mut attributes = Vec::new();
@@ -156,7 +159,7 @@ fn build_new_attributes(event: &ServedEvent, params: &Fields, guard: &Guard) -> 
 /// The tags for what the posted text restricts. Only its values are kept, so no later check sees its words, and unclear
 /// ones keep the values within this organisation until their author has changed the tag.
 fn derive_restricting_tags(params: &Fields) -> Result<Vec<Value>> {
-    let signs = signs::in_text(params.get("value").and_then(Value::as_str).unwrap_or_default());
+    let signs = signs::in_text(text_field(params, "value"));
     if signs.victim {
         return Err(ApiError::bad_request(
             "The text seems to name a victim, whose values would become indicators. Take those lines out.",
@@ -177,13 +180,6 @@ fn derive_restricting_tags(params: &Fields) -> Result<Vec<Value>> {
     Ok(names.into_iter().map(|name| json!({ "name": name })).collect())
 }
 
-/// Returns the type and value of each of the event's attributes that is not deleted.
-fn collect_live_types_and_values(event: &ServedEvent) -> HashSet<(&str, &str)> {
-    iter_non_deleted_attributes(event.fields())
-        .filter_map(|attribute| Some((attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)))
-        .collect()
-}
-
 /// Builds the attribute for an indicator, unless the request excludes it for being on a warning list.
 fn build_attribute(indicator: Indicator, params: &Fields, is_on_warning_list: bool) -> Option<Fields> {
     let adherence = params.get("adhereToWarninglists");
@@ -195,12 +191,7 @@ fn build_attribute(indicator: Indicator, params: &Fields, is_on_warning_list: bo
     let is_soft = adherence.is_some_and(|mode| mode == "soft");
     let to_ids = indicator.to_ids && !(is_on_warning_list && is_soft);
 
-    let mut fields = Fields::new();
-    for (key, value) in params {
-        if ["distribution", "sharing_group_id", "comment"].contains(&key.as_str()) {
-            fields.insert(key.clone(), value.clone());
-        }
-    }
+    let mut fields = pick_fields(params, &["distribution", "sharing_group_id", "comment"]);
     fields.insert("type".into(), indicator.type_name.into());
     fields.insert("category".into(), indicator.category.into());
     fields.insert("to_ids".into(), to_ids.into());
@@ -329,7 +320,7 @@ pub(super) async fn delete_object(State(api): Api, OriginalUri(uri): OriginalUri
 )]
 pub(super) async fn add_reference(State(api): Api, upload: Upload) -> JsonResult {
     let mut fields = upload.parse_fields(REFERENCE)?;
-    let uuid_at = |key: &str| ObjectUuid::parse_hyphenated(fields.get(key)?.as_str()?).ok();
+    let uuid_at = |key: &str| parse_json_uuid(fields.get(key));
     let (Some(object), Some(_)) = (uuid_at("object_uuid"), uuid_at("referenced_uuid")) else {
         return Err(ApiError::bad_request("A reference needs `object_uuid` and `referenced_uuid`."));
     };

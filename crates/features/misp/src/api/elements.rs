@@ -18,10 +18,10 @@ use serde_json::{Value, json};
 use super::editing::{NOT_THEIRS, PendingVersion, begin_edit, lock_event, random_uuid};
 use super::error::{ApiError, Result, forbidden_error};
 use super::params::list_items;
-use super::saving::{load_saved_event, save_submit_or_publish};
+use super::saving::save_and_reload;
 use super::upload::Upload;
 use super::{ApiState, JsonResult};
-use crate::contributions::{Contribution, ContributionEntry, ContributionStatus, DraftPatch};
+use crate::contributions::{Contribution, ContributionStatus};
 use crate::reader::{EventReader, ListingScope};
 
 /// A larger addition is merged into the whole event, which needs less memory for each element.
@@ -98,8 +98,7 @@ pub(super) async fn add_attributes_or_objects(
             let Ok(addition) = ElementAddition::of_kind(&body, kind, random_uuid(), reader.now()) else {
                 return Ok(None);
             };
-            let appended = append_as_patch(reader, name, &addition, duplicate.as_deref())?;
-            Ok(appended.map(|appended| elements_to_json(appended.visible_part.as_ref(), kind, &addition.uuids)))
+            append_as_patch(reader, name, kind, &addition, duplicate.as_deref())
         };
         if let Some(added) = api.run_as_caller(&upload.writer, work).await? {
             return Ok(added);
@@ -128,8 +127,7 @@ pub(super) async fn add_elements_to_event(
     let Some((pending, uuids)) = api.run_as_caller(&upload.writer, work).await? else {
         return Ok(Vec::new());
     };
-    let event =
-        load_saved_event(api, &upload.writer, &save_submit_or_publish(api, &upload.writer, pending).await?).await?;
+    let event = save_and_reload(api, &upload.writer, pending).await?;
     Ok(elements_to_json(event.as_ref(), kind, &uuids))
 }
 
@@ -162,16 +160,12 @@ pub(super) async fn edit_own_element(
             let is_visible = locate_element(reader, ListingScope::Published, kinds, name)?.is_some();
             return Err(if is_visible { forbidden_error(NOT_THEIRS) } else { ApiError::event_not_found() });
         };
-        Ok((prepare_element_edit(reader, event, kind, uuid, Box::new(build_change))?, kind, uuid))
+        Ok((prepare_element_edit(reader, event, kind, uuid, build_change)?, kind, uuid))
     };
 
     let (pending, kind, uuid) = api.run_as_caller(writer, work).await?;
-    let saved = save_submit_or_publish(api, writer, pending).await?;
-    Ok(EditedElement { event: load_saved_event(api, writer, &saved).await?, kind, uuid })
+    Ok(EditedElement { event: save_and_reload(api, writer, pending).await?, kind, uuid })
 }
-
-/// Decides how an element changes, given its current state.
-type ChangeBuilder = Box<dyn FnOnce(&Element<'_>) -> Result<ElementChange>>;
 
 /// Builds the next version of a MISP event, in which one element (such as an attribute) is changed or deleted.
 /// `kind` and `uuid` identify the element; `build_change` is shown it and says what to do. Nothing is saved yet.
@@ -180,7 +174,7 @@ fn prepare_element_edit(
     event: ObjectUuid,
     kind: ElementKind,
     uuid: ObjectUuid,
-    build_change: ChangeBuilder,
+    build_change: impl FnOnce(&Element<'_>) -> Result<ElementChange>,
 ) -> Result<PendingVersion> {
     // Search only what the caller may see, so that a hidden element is simply "not found".
     let mut event_edit = begin_edit(reader, EventName::Uuid(event))?;
@@ -273,11 +267,6 @@ fn not_found_error(kind: ElementKind) -> ApiError {
     ApiError::not_found(format!("Invalid {}", kind.key()))
 }
 
-struct AppendedElements {
-    /// A part of the event with the new elements, as the caller sees it.
-    visible_part: Option<ServedEvent>,
-}
-
 /// Adds elements (such as attributes) to the draft of a MISP event without rewriting the whole event, which matters
 /// when a script adds thousands one by one. `duplicate` has search terms that would reveal an element as already
 /// present. This is a fast path. If it does not apply, it changes nothing and returns `None`: the caller then merges
@@ -285,84 +274,61 @@ struct AppendedElements {
 fn append_as_patch(
     reader: &EventReader<'_>,
     name: EventName,
+    kind: ElementKind,
     addition: &ElementAddition,
     duplicate: Option<&[Vec<SearchTerm>]>,
-) -> Result<Option<AppendedElements>> {
+) -> Result<Option<Vec<Value>>> {
     // Find and lock the organisation's own record of the event.
     let contributions = reader.contributions();
     let Some(entry) = reader.find_and_reconcile_own_contribution(name)? else { return Ok(None) };
     let Contribution { event, organisation, .. } = entry.contribution;
     let _lock = lock_event(reader, event)?;
-    if !can_patch(reader, &entry)? {
+
+    // Load the entry again under the lock, because another request may have changed it.
+    let is_current = contributions.queue.find(&event, &organisation)?.as_ref() == Some(&entry);
+    if !is_current
+        || entry.contribution.state == ContributionStatus::OnHold
+        || reader.is_draft_shadowed_by_published(&entry)?
+    {
         return Ok(None);
     }
 
     // Build the patch from only the part of the event that the addition needs.
     let now = reader.now();
-    let version = choose_next_version(contributions.find_last_released_version(&entry)?, now);
+    let released = contributions.find_last_released_version(&entry)?;
+    let version = ObjectVersion(released.map_or(0, |released| released.0.saturating_add(1)).max(now.0));
     let Some(patch) = contributions.prepare_patch(&entry, addition, duplicate, version)? else { return Ok(None) };
 
     // `saw_all` says whether the account may see the whole event. Give up if it may see none of it.
     let Some(saw_all) = reader.infer_full_access_from_subset(&entry, &patch.part)? else { return Ok(None) };
 
     // Embedding a custom cluster (such as a threat actor's description) takes the full merge.
-    if needs_galaxy_cluster_attached(reader, &organisation, &patch.document)? {
+    let mut clusters = Revision::default();
+    clusters.attach_clusters(&patch.document, Some(&patch.document), &|tag| {
+        reader.events.clusters.get(&organisation, tag)
+    })?;
+    if !clusters.is_empty() {
         return Ok(None);
     }
 
     // Authors are the accounts that see the whole draft. As after a full merge, the others lose that right,
     // because a new attribute is marked with a role, unlike its event.
-    let authors = if saw_all { vec![reader.account.id] } else { Vec::new() };
-    let contribution = Contribution { version, since: now, authors: Some(authors), ..entry.contribution };
-    let appended = save_patch_as_draft(reader, contribution, patch)?;
-    reader.events.hub.activity().record_write(WriteAction::Saved, event);
-    Ok(Some(appended))
-}
-
-/// Saves a patch, which makes its event a draft. Returns the changed part as the caller may see it.
-fn save_patch_as_draft(
-    reader: &EventReader<'_>,
-    contribution: Contribution,
-    patch: DraftPatch,
-) -> Result<AppendedElements> {
     let account = reader.account.id;
-    let event = contribution.event;
     let draft = Contribution {
+        version,
+        since: now,
+        authors: Some(if saw_all { vec![account] } else { Vec::new() }),
         title: patch.title.clone(),
         account,
         state: ContributionStatus::Draft,
         source_version: None,
-        ..contribution
+        ..entry.contribution
     };
-    let (saved, part) = reader.contributions().save_patch(draft, patch)?;
-    reader.contributions().end_submission(&saved.contribution)?;
+    let (saved, part) = contributions.save_patch(draft, patch)?;
+    contributions.end_submission(&saved.contribution)?;
     tracing::info!(%account, event = %event.hyphenated(), state = "draft", "saved an event");
+    reader.events.hub.activity().record_write(WriteAction::Saved, event);
 
     let visible_part = reader.open_draft_part(&saved, part)?.and_then(|event| event.join_portions());
-    Ok(AppendedElements { visible_part })
-}
-
-/// Returns whether `entry` is still current and not on hold. The event must be locked.
-fn can_patch(reader: &EventReader<'_>, entry: &ContributionEntry) -> Result<bool> {
-    // Load the entry again under the lock, because another request may have changed it.
-    let Contribution { event, organisation, state, .. } = &entry.contribution;
-    if reader.contributions().queue.find(event, organisation)?.as_ref() != Some(entry) {
-        return Ok(false);
-    }
-    Ok(*state != ContributionStatus::OnHold && !reader.is_draft_shadowed_by_published(entry)?)
-}
-
-/// Chooses a version: a timestamp, which must be later than the last released one.
-fn choose_next_version(released: Option<ObjectVersion>, now: UnixSeconds) -> ObjectVersion {
-    match released {
-        Some(released) => ObjectVersion(now.0.max(released.0.saturating_add(1))),
-        None => ObjectVersion(now.0),
-    }
-}
-
-/// Returns whether a custom cluster must be attached to `document`, which takes a full merge.
-fn needs_galaxy_cluster_attached(reader: &EventReader<'_>, organisation: &ObjectUuid, document: &[u8]) -> Result<bool> {
-    let mut clusters = Revision::default();
-    clusters.attach_clusters(document, Some(document), &|tag| reader.events.clusters.get(organisation, tag))?;
-    Ok(!clusters.is_empty())
+    Ok(Some(elements_to_json(visible_part.as_ref(), kind, &addition.uuids)))
 }

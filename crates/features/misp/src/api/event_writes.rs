@@ -18,7 +18,7 @@ use cresset_interop::misp::intake;
 use cresset_interop::misp::served::{EventName, is_annotation_event};
 use cresset_misp_events::{Contribution as SubmittedEvent, Creator, Revision};
 use cresset_policy::ClientKind;
-use cresset_protocol::ids::{ObjectUuid, ObjectVersion, UnixSeconds};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -58,14 +58,7 @@ pub(super) async fn add_event(State(api): Api, upload: Upload) -> Result<Respons
         _permit = None;
     }
 
-    let now = api.hub.now();
-    let spare_uuid = random_uuid();
-    let state = api.clone();
-
-    let work = move |reader: &EventReader<'_>| {
-        let event = parse_new_event(reader, body, spare_uuid, now)?;
-        claim_new_event(&state, reader, event)
-    };
+    let work = move |reader: &EventReader<'_>| claim_new_event(reader, parse_new_event(reader, body)?);
 
     let pending = api.run_as_caller(&writer, work).await?;
     let saved = save_submit_or_publish(&api, &writer, pending).await?;
@@ -73,13 +66,8 @@ pub(super) async fn add_event(State(api): Api, upload: Upload) -> Result<Respons
 }
 
 /// Parses the JSON of a MISP event that a client wants to add, and settles which organisation counts as its
-/// creator. An event without a UUID gets `spare_uuid`. Refuses the two kinds of event that only a hub may create.
-fn parse_new_event(
-    reader: &EventReader<'_>,
-    body: Vec<u8>,
-    spare_uuid: ObjectUuid,
-    now: UnixSeconds,
-) -> Result<SubmittedEvent> {
+/// creator. Refuses the two kinds of event that only a hub may create.
+fn parse_new_event(reader: &EventReader<'_>, body: Vec<u8>) -> Result<SubmittedEvent> {
     // Only an account of the kind `Organisation` may name another creator. For all others, their own organisation
     // overwrites it.
     let organisation = account_organisation(reader.account);
@@ -90,7 +78,7 @@ fn parse_new_event(
 
     // As in MISP, each event that is added without a UUID is a new one.
     let body = intake::normalise(body, None)?.document;
-    let event = SubmittedEvent::read(body, creator, spare_uuid, now)?;
+    let event = SubmittedEvent::read(body, creator, random_uuid(), reader.now())?;
 
     // The hub keeps notes on other organisations' events in special events, which it recognises by their UUID.
     if is_annotation_event(&event.uuid) {
@@ -107,11 +95,11 @@ fn parse_new_event(
 /// Reserves the UUID of a MISP event that a client is adding, and returns the event ready to save. The result holds
 /// a lock on the UUID until it is saved. Fails if the caller can see an event with this UUID, or if the caller's
 /// own organisation is using it.
-fn claim_new_event(api: &ApiState, reader: &EventReader<'_>, event: SubmittedEvent) -> Result<PendingVersion> {
+fn claim_new_event(reader: &EventReader<'_>, event: SubmittedEvent) -> Result<PendingVersion> {
     let SubmittedEvent { uuid, version, title, is_published, document } = event;
 
     // Lock first, so that two requests cannot both find the UUID free.
-    let lock = api.contributions.try_lock(uuid).ok_or_else(|| forbidden_error(NOT_SAVED))?;
+    let lock = reader.contributions().try_lock(uuid).ok_or_else(|| forbidden_error(NOT_SAVED))?;
     if reader.with_other_formats().open_draft_or_published(EventName::Uuid(uuid))?.is_some() {
         return Err(ApiError::event_exists(&uuid));
     }
@@ -123,26 +111,22 @@ fn claim_new_event(api: &ApiState, reader: &EventReader<'_>, event: SubmittedEve
         None => None,
     };
 
+    // A MISP server sends its custom clusters (such as threat actors) ahead of the event. Embed them now.
+    let mut clusters = Revision::default();
+    clusters
+        .attach_clusters(&document, None, &|tag| reader.events.clusters.get(&reader.account.organisation.uuid, tag))?;
+
     Ok(PendingVersion {
         event: uuid,
         version,
         title,
         is_published,
-
-        // A MISP server sends its custom clusters (such as threat actors) ahead of the event. Embed them now.
-        document: attach_pushed_galaxy_clusters(api, &account_organisation(reader.account).uuid, document)?,
+        document: if clusters.is_empty() { document } else { clusters.apply(&document)? },
         previous,
         authors: vec![reader.account.id],
         source_version: None,
         _lock: lock,
     })
-}
-
-/// Attaches the custom clusters that a server has pushed ahead of the event that is tagged with them.
-fn attach_pushed_galaxy_clusters(api: &ApiState, organisation: &ObjectUuid, document: Vec<u8>) -> Result<Vec<u8>> {
-    let mut clusters = Revision::default();
-    clusters.attach_clusters(&document, None, &|tag| api.events.clusters.get(organisation, tag))?;
-    Ok(if clusters.is_empty() { document } else { clusters.apply(&document)? })
 }
 
 /// Checks that a new event may take the UUID of `entry`, an event that the caller's organisation submitted earlier.

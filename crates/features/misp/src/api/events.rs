@@ -6,7 +6,6 @@
 //! because short values are easily recovered from hashes.
 
 use std::io::{self, Write};
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use axum::extract::{Path, State};
@@ -27,8 +26,8 @@ use tokio::time::Instant;
 
 use super::error::{ApiError, Result};
 use super::index::{EventIndexPage, IndexRequest, build_conditional_response, build_etag_matcher};
-use super::params::{MispParams, list_items, pick_fields};
-use super::state::{RESPONSE_BYTES_MAX, delay_if_not_found, stream_response};
+use super::params::{MispParams, as_value_list, list_items, pick_fields};
+use super::state::{check_response_size, delay_if_not_found, stream_response};
 use super::{Api, ApiState, schemas};
 use crate::reader::{EventReader, EventView, ListWithEtag, ListingScope, TimeUse, VisibleDrafts};
 
@@ -139,10 +138,7 @@ impl ViewOptions {
             None => !is_pull && !is_true(params.get("noSightings")),
             flag => is_true(flag),
         };
-        let with_deleted = match params.get("deleted") {
-            Some(Value::Array(states)) => states.iter().any(|state| is_true(Some(state))),
-            state => is_true(state),
-        };
+        let with_deleted = params.get("deleted").map_or_default(as_value_list).iter().any(|state| is_true(Some(state)));
         let wants_related = params.get("includeEventCorrelations").is_none_or(|flag| is_true(Some(flag)));
 
         Self { is_pull, is_metadata, with_sightings, with_deleted, with_related: wants_related && !is_metadata }
@@ -277,33 +273,24 @@ fn record_pull_and_write_event(
         }
 
         // In MISP, each hop narrows how far data may be passed on. Do so where the receiver will not.
-        lower_distribution_levels(&mut portion, surface);
+        match surface {
+            ExportSurface::Feed => lower_distribution(portion.fields_mut()),
+            _ => portion.lower_analyst_data(),
+        }
         Ok(portion)
     });
 
+    // MISP reads the sightings inside an attribute only if the attribute has changed, so list them next to the event.
+    let mut extra_fields = Fields::new();
+    if !pulled.sightings.is_empty() {
+        extra_fields.insert("Sighting".to_owned(), pulled.sightings.iter().map(ServedSighting::for_server).collect());
+    }
+
     // `history` adds the tombstones while writing. `InvalidData` stands for an unreadable portion (see above).
-    let extra_fields = build_sighting_fields(&pulled.sightings);
     pulled.history.write_with(portions, &extra_fields, out).map_err(|error| match error.kind() {
         io::ErrorKind::InvalidData => ApiError::event_not_found(),
         _ => ApiError::interrupted(),
     })
-}
-
-/// Lowers the distribution levels that the receiving MISP server does not lower itself.
-fn lower_distribution_levels(portion: &mut ServedEvent, surface: ExportSurface) {
-    match surface {
-        ExportSurface::Feed => lower_distribution(portion.fields_mut()),
-        _ => portion.lower_analyst_data(),
-    }
-}
-
-/// Lists sightings next to the event: MISP reads those inside an attribute only if the attribute has changed.
-fn build_sighting_fields(sightings: &[ServedSighting]) -> Fields {
-    let mut fields = Fields::new();
-    if !sightings.is_empty() {
-        fields.insert("Sighting".to_owned(), sightings.iter().map(ServedSighting::for_server).collect());
-    }
-    fields
 }
 
 /// The feed's manifest: its events by UUID.
@@ -341,11 +328,10 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
     // An event that has changed since the subscriber's last fetch is listed with a newer timestamp, so that it is
     // fetched again.
     let mut append_entry = |uuid: &ObjectUuid, event: &Fields| {
-        append_manifest_entry(
-            &mut body,
-            uuid,
-            &build_manifest_entry(event, reader.compute_listed_timestamp(&fetches, uuid)?),
-        )
+        let line = build_manifest_entry(event, reader.compute_listed_timestamp(&fetches, uuid)?);
+        let separator = if body.len() > 1 { "," } else { "" };
+        body.push_str(&format!("{separator}\"{}\":{line}", portable_uuid(uuid).hyphenated()));
+        check_response_size(body.len())
     };
 
     // List the visible events, and collect those that the subscriber could see only earlier.
@@ -355,7 +341,7 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
             None if reader.can_see_earlier_version(handle)? => retired.extend([handle.object.uuid]),
             None => {}
         }
-        Ok(ControlFlow::Continue(()))
+        Ok(())
     })?;
 
     // List each retired event as a tombstone: an empty version, which makes the subscriber empty its copy.
@@ -365,13 +351,6 @@ fn build_manifest(reader: &EventReader<'_>) -> Result<String> {
         }
     }
     Ok(body + "}")
-}
-
-/// Appends one member to the manifest's JSON object. Fails if the text grows too long.
-fn append_manifest_entry(body: &mut String, uuid: &ObjectUuid, line: &Value) -> Result<()> {
-    let separator = if body.len() > 1 { "," } else { "" };
-    body.push_str(&format!("{separator}\"{}\":{line}", portable_uuid(uuid).hyphenated()));
-    if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(()) }
 }
 
 /// One event of the feed: `UUID.json`.

@@ -7,7 +7,7 @@ use axum::extract::State;
 use cresset_gateway::Caller;
 use cresset_gateway::limits::pad_latency;
 use cresset_hub::access::{ObjectHandle, SearchTerm, TermMatcher};
-use cresset_interop::misp::served::{Fields, ServedEvent, is_true};
+use cresset_interop::misp::served::{Fields, ServedEvent, is_true, text_field};
 use cresset_interop::observable::{SearchValue, in_text, of_value};
 use cresset_protocol::object::schema::{MispSchema, ValueKind};
 use serde::Serialize;
@@ -161,12 +161,12 @@ fn match_event(
 /// Visits each matching attribute that is not deleted, with the position of the searched value.
 fn visit_matching_attributes(event: &ServedEvent, matcher: &TermMatcher<'_>, mut visit: impl FnMut(usize, &Fields)) {
     for (_, attribute) in event.attributes().filter(|(_, attribute)| !is_true(attribute.get("deleted"))) {
-        let type_name = get_text(attribute, "type");
-        let value = get_text(attribute, "value");
+        let type_name = text_field(attribute, "type");
+        let value = text_field(attribute, "value");
 
         // A value also matches where a comment or a free-text attribute mentions it.
         let is_text = MispSchema::type_named(type_name).single() == Some(ValueKind::Text);
-        let mentioned = in_text(get_text(attribute, "comment")).chain(in_text(if is_text { value } else { "" }));
+        let mentioned = in_text(text_field(attribute, "comment")).chain(in_text(if is_text { value } else { "" }));
         for position in matcher.match_observables(of_value(type_name, value).into_iter().chain(mentioned)) {
             visit(position, attribute);
         }
@@ -177,15 +177,10 @@ impl MatchingEvent {
     /// Lists an attribute, unless the list is full.
     fn add_attribute(&mut self, attribute: &Fields) {
         if self.attributes.len() < ATTRIBUTES_MAX {
-            let [uuid, type_name, value] = ["uuid", "type", "value"].map(|key| get_text(attribute, key).to_owned());
+            let [uuid, type_name, value] = ["uuid", "type", "value"].map(|key| text_field(attribute, key).to_owned());
             self.attributes.push(MatchingAttribute { uuid, type_name, value });
         }
     }
-}
-
-/// Returns a text field, or an empty string if there is none.
-fn get_text<'f>(fields: &'f Fields, key: &str) -> &'f str {
-    fields.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn summarise_event(reader: &EventReader<'_>, handle: &ObjectHandle, event: &ServedEvent) -> MatchingEvent {

@@ -1,7 +1,6 @@
 //! Builds the event index.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
 use axum::http::header::{CONTENT_TYPE, ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, StatusCode};
@@ -11,7 +10,8 @@ use cresset_misp_events::{IndexEntry, ResultOrder, SearchCriteria, SortKey};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 
 use super::error::{ApiError, Result};
-use super::state::RESPONSE_BYTES_MAX;
+use super::state::{RESPONSE_BYTES_MAX, check_response_size};
+use crate::ids::parse_json_uuid;
 use crate::reader::{EventReader, EventView, LastFetches, ListWithEtag, VisibleDrafts};
 
 /// Maximum entries kept for sorting, up to the end of the page. More would not fit into a response even at minimum length.
@@ -107,15 +107,9 @@ impl EventIndexBuilder<'_> {
         handles.retain(|handle| is_pull || self.passes_handle_filters(handle));
 
         if !is_pull && self.needs_all_index_entries(handles.len()) {
-            let _ = reader.visit_index_batch(&handles, |handle, line| {
-                self.add_published_if_matching(handle, line).map(ControlFlow::Continue)
-            })?;
-        } else {
-            for handle in &handles {
-                self.add_published_if_matching(handle, None)?;
-            }
+            return reader.visit_index_batch(&handles, |handle, line| self.add_published_if_matching(handle, line));
         }
-        Ok(())
+        handles.iter().try_for_each(|handle| self.add_published_if_matching(handle, None))
     }
 
     /// Adds a published event if it is visible and matches. `line` is its index entry, if that has been read.
@@ -160,10 +154,7 @@ impl EventIndexBuilder<'_> {
     /// Whether an event passes the filters that need only its handle.
     fn passes_handle_filters(&self, handle: &ObjectHandle) -> bool {
         !self.drafts.lines.contains_key(&handle.object.uuid)
-            && self
-                .request
-                .criteria
-                .accept_published(self.reader.find_timestamp(handle), self.reader.find_publish_time(handle))
+            && self.reader.matches_times(&self.request.criteria, handle)
     }
 
     /// Whether the entries of all the next `count` candidates will be read, so that they can be read together.
@@ -199,9 +190,12 @@ impl EventIndexBuilder<'_> {
 
     /// Counts a matching row, and either writes it or buffers it for sorting.
     fn add_row(&mut self, row: IndexRow<'_>) -> Result<()> {
-        let SearchCriteria { order, .. } = &self.request.criteria;
+        let SearchCriteria { order, page, .. } = &self.request.criteria;
         let Some(order) = order else {
-            return self.add_unsorted_row(row);
+            if !page.holds(self.index.count) || self.write_row(row)? {
+                self.index.count += 1;
+            }
+            return Ok(());
         };
 
         let Some(key) = self.compute_sort_key(order, row)? else { return Ok(()) };
@@ -209,7 +203,14 @@ impl EventIndexBuilder<'_> {
             IndexRow::Published(handle) => BufferedIndexRow::Published(handle.object.uuid),
             IndexRow::Line(line) => BufferedIndexRow::Line(Box::new(line.clone())),
         };
-        self.buffer_row(key, buffered)
+        self.sorted.insert((key, self.index.count), buffered);
+        self.index.count += 1;
+
+        // Keep only the rows that sort before the end of the page.
+        if self.sorted.len() > page.skipped().saturating_add(page.taken()) {
+            self.sorted.pop_last();
+        }
+        if self.sorted.len() > SORTED_MAX { Err(ApiError::response_too_long()) } else { Ok(()) }
     }
 
     /// Computes a row's sort key. Returns `None` if that needs an index entry, and the event has none.
@@ -218,34 +219,10 @@ impl EventIndexBuilder<'_> {
             IndexRow::Published(handle) => handle,
             IndexRow::Line(line) => return Ok(Some(order.key(line.fields(), line.fields()))),
         };
-        if let Some(key) = order.key_of_published(
-            &handle.object.uuid,
-            self.reader.find_timestamp(handle),
-            self.reader.find_publish_time(handle),
-        ) {
+        if let Some(key) = self.reader.find_sort_key_in_record(order, handle) {
             return Ok(Some(key));
         }
         Ok(self.take_or_load_index_entry(handle)?.map(|line| order.key(line.fields(), line.fields())))
-    }
-
-    /// Counts a row of an unsorted index, and writes it at once if it falls on the requested page.
-    fn add_unsorted_row(&mut self, row: IndexRow<'_>) -> Result<()> {
-        let is_on_page = self.request.criteria.page.holds(self.index.count);
-        if !is_on_page || self.write_row(row)? {
-            self.index.count += 1;
-        }
-        Ok(())
-    }
-
-    /// Buffers a row for sorting. Keeps only the rows that sort before the end of the page.
-    fn buffer_row(&mut self, key: SortKey, row: BufferedIndexRow) -> Result<()> {
-        let page = &self.request.criteria.page;
-        self.sorted.insert((key, self.index.count), row);
-        self.index.count += 1;
-        if self.sorted.len() > page.skipped().saturating_add(page.taken()) {
-            self.sorted.pop_last();
-        }
-        if self.sorted.len() > SORTED_MAX { Err(ApiError::response_too_long()) } else { Ok(()) }
     }
 
     fn finish(mut self) -> Result<EventIndexPage> {
@@ -279,7 +256,7 @@ impl EventIndexBuilder<'_> {
         let separator = if body.len() > 1 { "," } else { "" };
         body.push_str(separator);
         body.push_str(&json);
-        if body.len() > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(true) }
+        check_response_size(body.len()).map(|()| true)
     }
 
     /// Loads the index entry of a published event, with the status of any draft that it has overtaken.
@@ -296,7 +273,7 @@ impl EventIndexBuilder<'_> {
     /// Renders an index entry as JSON.
     fn render_index_entry(&self, line: &IndexEntry, last_sighting: Option<UnixSeconds>) -> Result<String> {
         // A pulling server fetches an event again only if its timestamp advances, so the hub may list a later one.
-        let event = line.fields().get("uuid").and_then(|uuid| ObjectUuid::parse_hyphenated(uuid.as_str()?).ok());
+        let event = parse_json_uuid(line.fields().get("uuid"));
         let timestamp = match event {
             Some(event) => self.reader.compute_listed_timestamp(&self.fetches, &event)?,
             None => None,

@@ -40,7 +40,16 @@ pub(super) async fn list_proposals(
         let reader = &if list.is_pull() { reader.for_redistribution() } else { reader.clone() };
         match event {
             Some(name) => list.add_event_proposals(reader, name)?,
-            None => list.add_proposals_of_all_events(reader)?,
+            None => {
+                // Pulling servers get only published proposals.
+                let (reader, scope) = match list.is_pull() {
+                    true => (reader.clone(), ListingScope::Published),
+                    false => (reader.for_unmarked_output(), ListingScope::AsAuthor),
+                };
+                reader.for_each_annotation(scope, &|kind, _| kind == PROPOSAL, &mut |proposal| {
+                    list.add_if_on_page(proposal)
+                })?;
+            }
         }
         list.items.finish()
     };
@@ -107,19 +116,6 @@ impl ProposalList {
             if annotation.own.kind == PROPOSAL && self.add_if_on_page(annotation).is_break() {
                 break;
             }
-        }
-        Ok(())
-    }
-
-    /// Adds the proposals on all visible events. Pulling servers get only published ones.
-    fn add_proposals_of_all_events(&mut self, reader: &EventReader<'_>) -> Result<()> {
-        let is_pull = self.is_pull();
-        let is_proposal = |kind, _: &ObjectUuid| kind == PROPOSAL;
-        let mut add = |proposal| self.add_if_on_page(proposal);
-        if is_pull {
-            reader.for_each_annotation(ListingScope::Published, &is_proposal, &mut add)?;
-        } else {
-            reader.for_unmarked_output().for_each_annotation(ListingScope::AsAuthor, &is_proposal, &mut add)?;
         }
         Ok(())
     }
@@ -348,10 +344,7 @@ async fn save_proposal(
     // If the saved proposal is not visible to the caller, echo what was submitted.
     let reload =
         move |reader: &EventReader<'_>| Ok(reader.find_annotation(&|kind| kind == PROPOSAL, EventName::Uuid(uuid))?);
-    match api.run_as_caller(&upload.writer, reload).await? {
-        Some(saved) => Ok(saved.fields),
-        None => Ok(submitted),
-    }
+    Ok(api.run_as_caller(&upload.writer, reload).await?.map_or(submitted, |saved| saved.fields))
 }
 
 /// Builds the version that stores a client's proposal. Also returns the proposal's UUID and fields.
@@ -374,7 +367,7 @@ fn prepare_proposal(
     let uuid = proposal.uuid;
     let fields = proposal.fields.clone();
     // Repeating a discarded proposal reopens it.
-    edit.revision.update(PROPOSAL, uuid, pick_timestamp_and_deleted_fields(&fields));
+    edit.revision.update(PROPOSAL, uuid, params::pick_fields(&fields, &STATE_FIELDS));
     edit.add(&target, proposal);
     Ok((edit.build_pending_version(annotator.is_server)?, (uuid, fields)))
 }
@@ -434,7 +427,7 @@ async fn accept_or_discard_proposal(api: Arc<ApiState>, upload: Upload, resoluti
         // Another organisation's proposal cannot be edited, so a closed copy supersedes it.
         let closed = proposal.closed(now);
         if is_own_proposal {
-            annotations.revision.update(PROPOSAL, closed.uuid, pick_timestamp_and_deleted_fields(&closed.fields));
+            annotations.revision.update(PROPOSAL, closed.uuid, params::pick_fields(&closed.fields, &STATE_FIELDS));
         } else {
             annotations.add(&proposal.own, closed);
         }
@@ -491,10 +484,8 @@ fn find_open_proposal(reader: &EventReader<'_>, name: &str) -> Result<Annotation
     found.ok_or_else(not_found_error)
 }
 
-fn pick_timestamp_and_deleted_fields(proposal: &Fields) -> Fields {
-    let state = proposal.iter().filter(|(key, _)| ["timestamp", "deleted"].contains(&key.as_str()));
-    state.map(|(key, value)| (key.clone(), value.clone())).collect()
-}
+/// The fields that say whether a proposal is open.
+const STATE_FIELDS: [&str; 2] = ["timestamp", "deleted"];
 
 fn not_found_error() -> ApiError {
     ApiError::not_found("Invalid proposal.")

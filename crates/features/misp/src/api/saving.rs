@@ -174,7 +174,14 @@ async fn publish_without_review(
     };
     let (pending, claimed, previous) = run_blocking_with_state(api, claim).await?;
 
-    let (state, release) = match publish_and_report_status(api, caller, document.clone()).await {
+    let publish = async {
+        let account = Some(caller.user_number());
+        let parameters = PublishParameters { source: Some(caller.source()), account, ..PublishParameters::default() };
+        let report = api.publisher.publish_from_gateway(document.clone(), parameters).await?;
+        let state = if report.is_unsent() { ContributionStatus::OnHold } else { ContributionStatus::Published };
+        build_release_section(&report).map(|release| (state, release))
+    };
+    let (state, release) = match publish.await {
         Ok(published) => published,
         Err(error) => return Err(revert_claim_and_choose_error(api, claimed, previous, error).await),
     };
@@ -183,19 +190,6 @@ async fn publish_without_review(
     let contribution = build_contribution(api, caller, &pending, state.clone());
     record_and_log_publication(api, caller, contribution, document).await;
     Ok(SavedEvent { event: pending.event, title: pending.title, state, release: Some(release) })
-}
-
-/// Publishes a document. Returns its new state, and the `Release` section of the response.
-async fn publish_and_report_status(
-    api: &ApiState,
-    caller: &Caller,
-    document: PublishDocument,
-) -> Result<(ContributionStatus, Value)> {
-    let account = Some(caller.user_number());
-    let parameters = PublishParameters { source: Some(caller.source()), account, ..PublishParameters::default() };
-    let report = api.publisher.publish_from_gateway(document, parameters).await?;
-    let state = if report.is_unsent() { ContributionStatus::OnHold } else { ContributionStatus::Published };
-    Ok((state, build_release_section(&report)?))
 }
 
 /// Records a release and logs the access. The event is published already, so errors do not fail the request.
@@ -271,13 +265,13 @@ fn build_contribution(
     }
 }
 
-/// What the caller sees of an event that was saved.
-pub(super) async fn load_saved_event(
+/// Saves a version, and returns what the caller then sees of its event.
+pub(super) async fn save_and_reload(
     api: &Arc<ApiState>,
     caller: &Caller,
-    saved: &SavedEvent,
+    pending: PendingVersion,
 ) -> Result<Option<ServedEvent>> {
-    let name = EventName::Uuid(saved.event);
+    let name = EventName::Uuid(save_submit_or_publish(api, caller, pending).await?.event);
     api.run_as_caller(caller, move |reader| {
         Ok(reader.open_draft_or_published(name)?.and_then(|event| event.join_portions()))
     })
@@ -307,22 +301,15 @@ pub(super) async fn respond_with_saved_event(
 
     let release = Fields::from_iter(saved.release.map(|section| ("Release".to_owned(), section)));
     match stream_event(api.clone(), caller.clone(), release.clone(), find).await {
-        Err(error) if error.is_not_found() => Ok(build_minimal_response(api, &saved.event, &saved.title, release)),
+        Err(error) if error.is_not_found() => {
+            // The event is not in the log yet.
+            let id = api.events.ids.get_or_assign_id(&saved.event).to_string();
+            let event = json!({ "id": id, "uuid": saved.event.hyphenated(), "info": saved.title, "published": false });
+            let response = Fields::from_iter([("Event".to_owned(), event)].into_iter().chain(release));
+            Ok(Json(response).into_response())
+        }
         result => result,
     }
-}
-
-/// Builds the response for a saved event that is not in the log yet.
-fn build_minimal_response(api: &ApiState, uuid: &ObjectUuid, title: &str, release: Fields) -> Response {
-    let event = json!({
-        "id": api.events.ids.get_or_assign_id(uuid).to_string(),
-        "uuid": uuid.hyphenated(),
-        "info": title,
-        "published": false,
-    });
-    let mut response = Fields::from_iter([("Event".to_owned(), event)]);
-    response.extend(release);
-    Json(response).into_response()
 }
 
 pub(super) fn build_success_response(path: &str, message: &str) -> Json<Value> {
@@ -341,11 +328,7 @@ fn build_release_section(report: &PublishResponse) -> Result<Value> {
     if object.release.is_none() && recipients.is_empty() && !report.is_unsent() {
         return Err(refusal(&format_withholding_reasons(object)));
     }
-    Ok(render_release_section(report, object, &recipients))
-}
 
-/// Renders the `Release` section for an event that was not refused.
-fn render_release_section(report: &PublishResponse, object: &PublishedObject, recipients: &BTreeSet<&str>) -> Value {
     // A unit that is withheld from several hubs counts once.
     let mut units_by_reason = BTreeMap::<&str, BTreeSet<usize>>::new();
     for held in object.hubs.iter().flat_map(|hub| hub.held.iter()) {
@@ -365,7 +348,7 @@ fn render_release_section(report: &PublishResponse, object: &PublishedObject, re
             fields.insert("warning".to_owned(), format_local_only_warning(object).into());
         }
     }
-    release
+    Ok(release)
 }
 
 fn format_local_only_warning(object: &PublishedObject) -> String {

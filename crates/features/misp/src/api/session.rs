@@ -365,18 +365,17 @@ fn deserialize_timestamp<'de, D: Deserializer<'de>>(value: D) -> Result<u64, D::
     extensions(("x-only-reads" = json!(true)))
 )]
 pub(super) async fn select_events_to_push(State(api): Api, upload: Upload) -> Result<Json<Vec<String>>> {
-    let Upload { writer, body, _permit, .. } = upload;
-    let offers: Vec<PushOffer> = serde_json::from_slice(&body)
+    let offers: Vec<PushOffer> = serde_json::from_slice(&upload.body)
         .map_err(|_| ApiError::bad_request("The body is not a list of events with `uuid` and `timestamp`."))?;
 
     let started = Instant::now();
-    let wanted = api.run_as_caller(&writer, move |reader| select_wanted_events(reader, offers)).await?;
+    let wanted = api.run_as_caller(&upload.writer, move |reader| select_wanted_events(reader, offers)).await?;
     pad_latency(started).await;
-    Ok(Json(wanted.into_iter().map(|event| event.uuid).collect()))
+    Ok(Json(wanted))
 }
 
 /// Keeps the offered events that the server should push. A hidden event is treated like an absent one.
-fn select_wanted_events(reader: &EventReader<'_>, offers: Vec<PushOffer>) -> Result<Vec<OfferedEvent>> {
+fn select_wanted_events(reader: &EventReader<'_>, offers: Vec<PushOffer>) -> Result<Vec<String>> {
     // Deduplicate, so that repeating an offer cannot amplify the timing difference of a hidden event.
     let offered: BTreeSet<_> =
         offers.iter().filter_map(|offer| ObjectUuid::parse_hyphenated(&offer.event.uuid).ok()).collect();
@@ -395,8 +394,14 @@ fn select_wanted_events(reader: &EventReader<'_>, offers: Vec<PushOffer>) -> Res
         *version = reader.load_last_served_timestamp(event)?.unwrap_or_default().max(*version);
     }
 
-    let events = offers.into_iter().map(|offer| offer.event);
-    Ok(events.filter(|event| should_request_push(event, &own_versions, &visible)).collect())
+    let is_wanted = |event: &OfferedEvent| should_request_push(event, &own_versions, &visible);
+    Ok(offers.into_iter().map(|offer| offer.event).filter(is_wanted).map(|event| event.uuid).collect())
+}
+
+/// Whether a server should push an event: a newer version of its organisation's own, or one that it cannot see at this hub.
+fn should_request_push(event: &OfferedEvent, own: &HashMap<ObjectUuid, u64>, visible: &BTreeSet<ObjectUuid>) -> bool {
+    let Ok(uuid) = ObjectUuid::parse_hyphenated(&event.uuid) else { return false };
+    own.get(&uuid).map_or_else(|| !visible.contains(&uuid), |known| event.timestamp > *known)
 }
 
 /// Signals support for event reports. A MISP server omits them from pushes unless this response has a `description`.
@@ -414,12 +419,6 @@ pub(super) async fn advertise_report_support(_: Caller) -> Json<Value> {
         "optional_fields": ["content", "distribution", "sharing_group_id", "uuid"],
         "url": "/eventReports/add",
     }))
-}
-
-/// Whether a server should push an event: a newer version of its organisation's own, or one that it cannot see at this hub.
-fn should_request_push(event: &OfferedEvent, own: &HashMap<ObjectUuid, u64>, visible: &BTreeSet<ObjectUuid>) -> bool {
-    let Ok(uuid) = ObjectUuid::parse_hyphenated(&event.uuid) else { return false };
-    own.get(&uuid).map_or_else(|| !visible.contains(&uuid), |known| event.timestamp > *known)
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::error::{ApiError, Result};
 use super::params::MispParams;
 use super::saving::build_success_response;
-use super::state::RESPONSE_BYTES_MAX;
+use super::state::check_response_size;
 use super::{Api, ApiState, JsonResult, schemas};
 use crate::reader::{EventReader, EventView, SightingReporterScope};
 
@@ -291,7 +291,14 @@ async fn find_sightings(
 ) -> Result<Vec<SightingWithContext>> {
     let started = Instant::now();
     let found = api.run_as_caller(&caller, move |reader| {
-        let reader = &choose_sighting_reader(reader, &criteria, is_pull);
+        let reader = &match criteria.subjects {
+            // A server passes the sightings on to others.
+            _ if is_pull => reader.for_redistribution(),
+            // The caller has named what it wants, which may also be stored in a format other than MISP's.
+            Some(_) => reader.with_other_formats(),
+            // In a search across all events, the results are shown without their events' handling labels.
+            None => reader.with_other_formats().for_unmarked_output(),
+        };
         let mut collector =
             SightingCollector { reader, criteria: &criteria, is_pull, sightings: BTreeMap::new(), found: 0 };
         collector.collect(context)?;
@@ -304,20 +311,6 @@ async fn find_sightings(
         pad_latency(started).await;
     }
     Ok(found)
-}
-
-/// Chooses the reader for a search, because what the caller may see depends on the use.
-fn choose_sighting_reader<'a>(reader: &EventReader<'a>, criteria: &SightingCriteria, is_pull: bool) -> EventReader<'a> {
-    if is_pull {
-        // A server passes the sightings on to others.
-        reader.for_redistribution()
-    } else if criteria.subjects.is_some() {
-        // The caller has named what it wants, which may also be stored in a format other than MISP's.
-        reader.with_other_formats()
-    } else {
-        // In a search across all events, the results are shown without their events' handling labels.
-        reader.with_other_formats().for_unmarked_output()
-    }
 }
 
 /// The newest first. Those of one second stay in the order in which they were found.
@@ -345,7 +338,10 @@ impl SightingCollector<'_, '_> {
             }
             (SightingScope::Attribute, Some(attributes)) => {
                 for name in attributes {
-                    self.add_attribute_sightings(*name)?;
+                    // Load only the part of its event that has the attribute.
+                    let Some(location) = reader.find_attribute(*name)? else { continue };
+                    let narrowed = reader.with_element_filter(vec![SearchTerm::Element(location.attribute)]);
+                    self.add_event_sightings(&narrowed, EventName::Uuid(location.event), Some(location.attribute))?;
                 }
             }
             _ => {
@@ -378,9 +374,7 @@ impl SightingCollector<'_, '_> {
             for (place, served) in sightings {
                 let sighting = context.attach_to(served);
                 bytes += sighting.estimated_bytes();
-                if bytes > RESPONSE_BYTES_MAX {
-                    return Err(ApiError::response_too_long());
-                }
+                check_response_size(bytes)?;
                 page.insert(place, sighting);
             }
         }
@@ -431,15 +425,7 @@ impl SightingCollector<'_, '_> {
         }
 
         let on_page = self.sightings.len().saturating_sub(self.criteria.page.skipped());
-        if on_page > RESPONSE_BYTES_MAX / LINE_BYTES { Err(ApiError::response_too_long()) } else { Ok(()) }
-    }
-
-    /// Adds the sightings of one attribute. Loads only the part of its event that has it.
-    fn add_attribute_sightings(&mut self, name: EventName) -> Result<()> {
-        let reader = self.reader;
-        let Some(location) = reader.find_attribute(name)? else { return Ok(()) };
-        let narrowed = reader.with_element_filter(vec![SearchTerm::Element(location.attribute)]);
-        self.add_event_sightings(&narrowed, EventName::Uuid(location.event), Some(location.attribute))
+        check_response_size(on_page * LINE_BYTES)
     }
 
     /// Adds one event's matching sightings (reports that a value was seen) to the search result: all, or those of
@@ -452,21 +438,18 @@ impl SightingCollector<'_, '_> {
         attribute: Option<ObjectUuid>,
     ) -> Result<()> {
         let Some(event) = self.open_event(event_reader, name)? else { return Ok(()) };
-        self.load_matching_sightings(&event, attribute)?.into_iter().try_for_each(|served| self.keep(served))
-    }
-
-    /// Loads the sightings of an event that meet the criteria: all, or those of one `attribute`.
-    fn load_matching_sightings(&self, event: &EventView, attribute: Option<ObjectUuid>) -> Result<Vec<ServedSighting>> {
-        let mut sightings = if self.is_pull {
+        let sightings = if self.is_pull {
             self.reader.load_sightings(event.uuid())?
         } else {
-            self.reader.load_sightings_with_draft(event)?
+            self.reader.load_sightings_with_draft(&event)?
         };
-        if let Some(attribute) = attribute {
-            sightings.retain(|served| served.sighting.attribute == attribute);
+        for served in sightings {
+            let is_wanted = attribute.is_none_or(|attribute| served.sighting.attribute == attribute);
+            if is_wanted && self.may_keep(served.sighting.seen) && self.criteria.accept(&served) {
+                self.keep(served)?;
+            }
         }
-        sightings.retain(|served| self.may_keep(served.sighting.seen) && self.criteria.accept(served));
-        Ok(sightings)
+        Ok(())
     }
 }
 

@@ -47,6 +47,10 @@ pub(crate) struct ApiState {
 /// Maximum response size, excluding streamed large events. Clients must paginate beyond it.
 pub(super) const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
+pub(super) fn check_response_size(bytes: usize) -> Result<()> {
+    if bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(()) }
+}
+
 impl ApiState {
     /// Runs `work` on a blocking thread, with a reader that has this caller's rights.
     pub(super) async fn run_as_caller<T: Send + 'static>(
@@ -98,7 +102,7 @@ impl ResponseItems {
     }
 
     pub(super) fn finish(self) -> Result<Vec<Value>> {
-        if self.bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(self.items) }
+        check_response_size(self.bytes).map(|()| self.items)
     }
 }
 

@@ -6,7 +6,6 @@
 //! Warning lists hold no event content, so every account may query them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use axum::Json;
@@ -15,7 +14,7 @@ use axum::extract::{FromRequest, FromRequestParts, OriginalUri, Path, Request, S
 use cresset_gateway::Caller;
 use cresset_gateway::body::read_body;
 use cresset_interop::misp::served::{Element, ElementKind, EventName, Fields, is_true, number_of_name};
-use cresset_interop::misp::warninglist::{WarningList, WarningLists};
+use cresset_interop::misp::warninglist::WarningList;
 use cresset_misp_events::{Editable, ElementEdit, IndexSelection, TagCriteria};
 use cresset_protocol::ids::ObjectUuid;
 use serde_json::{Map, Value, json};
@@ -89,11 +88,11 @@ pub(super) async fn list_sync_filter_choices(State(api): Api, caller: Caller) ->
     let names = api.read_bulk(&caller, |reader| {
         let mut organisations = BTreeSet::new();
         let mut tags = BTreeSet::new();
-        reader.for_each_index_entry(&IndexSelection::default(), &mut |_, entry| {
+        reader.for_each_index_entry(&IndexSelection::default(), |_, entry| {
             let creator = entry.fields().get("Orgc").and_then(|creator| creator.get("name")?.as_str());
             organisations.extend(creator.map(str::to_owned));
             tags.extend(entry.event_tags().chain(entry.attribute_tags().keys().cloned()).map(|(name, _)| name));
-            Ok(ControlFlow::Continue(()))
+            Ok::<_, ApiError>(())
         })?;
         Ok(json!({ "organisations": organisations, "tags": tags }))
     });
@@ -108,12 +107,12 @@ async fn count_visible_tags(
 ) -> Result<BTreeMap<(String, String), TagUsage>> {
     let tags = api.read_bulk(&caller, move |reader| {
         let mut tags = BTreeMap::<(String, String), TagUsage>::new();
-        reader.for_each_index_entry(&selection, &mut |_, entry| {
+        reader.for_each_index_entry(&selection, |_, entry| {
             entry.event_tags().for_each(|tag| tags.entry(tag).or_default().events += 1);
             for (tag, count) in entry.attribute_tags() {
                 tags.entry(tag.clone()).or_default().attributes += count;
             }
-            Ok(ControlFlow::Continue(()))
+            Ok::<_, ApiError>(())
         })?;
         Ok(tags)
     });
@@ -229,32 +228,21 @@ pub(super) async fn remove_tag(State(api): Api, OriginalUri(uri): OriginalUri, r
         None => {}
     }
 
-    let changed = untag_own_element(&api, &caller, element, &tag).await?;
-    Ok(build_success_response(
-        uri.path(),
-        &format!("Tag {tag} successfully removed from {}.", format_element_name(&changed)),
-    ))
-}
-
-/// Removes a tag from an element of the caller's organisation.
-async fn untag_own_element(
-    api: &Arc<ApiState>,
-    caller: &Caller,
-    element: EventName,
-    tag: &str,
-) -> Result<EditedElement> {
-    let name = tag.to_owned();
+    let name = tag.clone();
     let remove = move |element: &Element<'_>| Ok(ElementChange::Merge(element.change(ElementEdit::Untag(&name))?));
-    let changed = edit_own_element(api, require_write_access(caller)?, &TAGGABLE, element, remove).await?;
+    let changed = edit_own_element(&api, require_write_access(&caller)?, &TAGGABLE, element, remove).await?;
 
     // A label that is derived from the marking is still served after the edit.
     let served = changed.event.as_ref().and_then(|event| event.find(changed.kind, EventName::Uuid(changed.uuid)));
-    if served.is_some_and(|element| element.has_tag(tag)) {
+    if served.is_some_and(|element| element.has_tag(&tag)) {
         return Err(ApiError::bad_request(
             "This label is derived from the event's marking and cannot be removed. Attach another label instead.",
         ));
     }
-    Ok(changed)
+    Ok(build_success_response(
+        uri.path(),
+        &format!("Tag {tag} successfully removed from {}.", format_element_name(&changed)),
+    ))
 }
 
 /// Changes the local tags on another organisation's visible event. For any other target, does nothing and returns `None`.
@@ -352,37 +340,27 @@ fn warning_list_to_json(list: &WarningList) -> Value {
     responses((status = 200, description = "The matching lists by value; an empty array if nothing matches.", body = Value))
 )]
 pub(super) async fn look_up_values(State(api): Api, caller: Caller, body: Body) -> JsonResult {
-    let values = parse_values(&read_body(body, LOOKUP_BYTES_MAX).await?)?;
+    let body: Value = params::parse_json_within_limit(&read_body(body, LOOKUP_BYTES_MAX).await?)?;
+    let values = params::parse_string_list(&body).filter(|values| values.len() <= VALUES_MAX);
+    let values =
+        values.ok_or_else(|| ApiError::bad_request(format!("Send a list of at most {VALUES_MAX} strings.")))?;
+
     let publisher = api.publisher.clone();
-    let found = api.run_as_caller(&caller, move |_| {
+    let look_up = move |_: &EventReader<'_>| {
         let guard = publisher.benign().get_or_rebuild_guard();
-        Ok(find_matches_by_value(guard.warning_lists(), values))
-    });
-    let found = found.await?;
+        let mut found = Map::new();
+        for value in values {
+            let matches = Vec::from_iter(guard.warning_lists().find_untyped(&value).into_iter().map(|hit| {
+json!({ "id": number_of_name(&hit.list.name).to_string(), "name": hit.list.name, "matched": hit.entry })
+}));
+            if !matches.is_empty() {
+                found.insert(value, matches.into());
+            }
+        }
+        Ok(found)
+    };
+    let found = api.run_as_caller(&caller, look_up).await?;
 
     // PHP writes an empty object like this, and clients count on it.
     Ok(Json(if found.is_empty() { json!([]) } else { Value::Object(found) }))
-}
-
-/// Maps each value that is on a warning list to its matches, in MISP's form.
-fn find_matches_by_value(lists: &WarningLists, values: Vec<String>) -> Map<String, Value> {
-    let mut found = Map::new();
-    for value in values {
-        let mut matches = Vec::new();
-        for hit in lists.find_untyped(&value) {
-            let id = number_of_name(&hit.list.name).to_string();
-            matches.push(json!({ "id": id, "name": hit.list.name, "matched": hit.entry }));
-        }
-
-        if !matches.is_empty() {
-            found.insert(value, Value::Array(matches));
-        }
-    }
-    found
-}
-
-fn parse_values(body: &[u8]) -> Result<Vec<String>> {
-    let values = params::parse_string_list(&params::parse_json_within_limit::<Value>(body)?)
-        .filter(|values| values.len() <= VALUES_MAX);
-    values.ok_or_else(|| ApiError::bad_request(format!("Send a list of at most {VALUES_MAX} strings.")))
 }

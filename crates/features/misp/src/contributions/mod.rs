@@ -11,7 +11,7 @@ mod review;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::documents::{DraftPart, DraftPatch};
+pub(crate) use self::documents::DraftPart;
 pub(crate) use self::lifecycle::EventLock;
 pub use self::lifecycle::{Contributions, PublishedDocument};
 pub(crate) use queue::Result;

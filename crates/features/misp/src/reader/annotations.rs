@@ -9,13 +9,14 @@ use std::ops::ControlFlow;
 use cresset_hub::access::{ALL_OBJECTS, ObjectHandle, Query, SearchTerm};
 use cresset_hub::detection::{IndicatorAssessor, Use};
 use cresset_hub::sightings::{SightingReporter, VisibleSighting};
-use cresset_interop::misp::served::{ElementKind, EventName, Fields, Organisation, annotation_events, portable_uuid};
+use cresset_interop::misp::served::{
+    ElementKind, EventName, Fields, Organisation, annotation_events, portable_uuid, text_field,
+};
 use cresset_interop::observable::spellings;
 use cresset_interop::sightings::Sighting;
 use cresset_misp_events::{Annotated, Annotation, IndexFeature, IndexSelection, ServedSighting, SightingReport};
 use cresset_protocol::ids::{ObjectUuid, UnixSeconds};
 use cresset_provenance::StoreError;
-use serde_json::Value;
 
 use super::published::has_non_misp_format;
 use super::{EventReader, EventView, ListingScope};
@@ -420,8 +421,7 @@ fn add_matching_attributes(event: &EventView, matches: &mut AttributesByValue) -
     let mut has_filled_value = false;
     for portion in event.readable_portions() {
         for (_, fields) in portion.attributes() {
-            let text = |key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default();
-            for spelling in spellings(text("type"), text("value")) {
+            for spelling in spellings(text_field(fields, "type"), text_field(fields, "value")) {
                 if let Some(attributes) = matches.get_mut(&spelling.to_lowercase())
                     && attributes.len() < ATTRIBUTES_MAX
                     && let Some(attribute) = parse_json_uuid(fields.get("uuid"))

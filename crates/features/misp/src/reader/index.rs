@@ -1,11 +1,8 @@
 //! The event index: queries for the hub's indexes, entries from stored extracts, and the entity tags of lists.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
-use cresset_hub::access::{
-    AccountId, Extract, ExtractKind, Extracted, ObjectHandle, Query, RowWriter, ScanStep, SearchTerm, Visibility,
-};
+use cresset_hub::access::{Extract, ExtractKind, Extracted, ObjectHandle, Query, RowWriter, SearchTerm, Visibility};
 use cresset_interop::Formats;
 use cresset_interop::convert::to_misp;
 use cresset_interop::misp::MISP_MEDIA_TYPE;
@@ -54,13 +51,13 @@ impl Extract for IndexExtract {
 
 impl<'a> EventReader<'a> {
     /// Visits the index entry of each visible event that may match `selection`, in UUID order.
-    pub(crate) fn for_each_index_entry(
+    pub(crate) fn for_each_index_entry<E: From<StoreError>>(
         &self,
         selection: &IndexSelection,
-        visit: &mut dyn FnMut(&ObjectHandle, IndexEntry) -> ScanStep,
-    ) -> Result<(), StoreError> {
+        mut visit: impl FnMut(&ObjectHandle, IndexEntry) -> Result<(), E>,
+    ) -> Result<(), E> {
         self.scan_index_entries(&self.build_query(selection)?, |handle, line| {
-            line.map_or(Ok(ControlFlow::Continue(())), |line| visit(handle, line))
+            line.map_or(Ok(()), |line| visit(handle, line))
         })
     }
 
@@ -68,14 +65,10 @@ impl<'a> EventReader<'a> {
     pub(crate) fn scan_index_entries<E: From<StoreError>>(
         &self,
         query: &Query,
-        mut visit: impl FnMut(&ObjectHandle, Option<IndexEntry>) -> Result<ControlFlow<()>, E>,
+        mut visit: impl FnMut(&ObjectHandle, Option<IndexEntry>) -> Result<(), E>,
     ) -> Result<(), E> {
-        for handles in self.scan_current_versions_in_batches(query) {
-            if self.visit_index_batch::<E>(&handles?, &mut visit)?.is_break() {
-                break;
-            }
-        }
-        Ok(())
+        self.scan_current_versions_in_batches(query)
+            .try_for_each(|handles| self.visit_index_batch(&handles?, &mut visit))
     }
 
     /// [`Self::scan_current_versions`] in batches for [`Self::visit_index_batch`].
@@ -94,16 +87,13 @@ impl<'a> EventReader<'a> {
     pub(crate) fn visit_index_batch<E: From<StoreError>>(
         &self,
         handles: &[ObjectHandle],
-        mut visit: impl FnMut(&ObjectHandle, Option<IndexEntry>) -> Result<ControlFlow<()>, E>,
-    ) -> Result<ControlFlow<()>, E> {
+        mut visit: impl FnMut(&ObjectHandle, Option<IndexEntry>) -> Result<(), E>,
+    ) -> Result<(), E> {
         self.events.ids.register(&Vec::from_iter(handles.iter().map(|handle| handle.object.uuid)));
         for (handle, found) in handles.iter().zip(self.objects.read_extracts::<IndexExtract>(handles)?) {
-            let line = found?.and_then(|found| self.build_index_entry(handle, found));
-            if visit(handle, line)?.is_break() {
-                return Ok(ControlFlow::Break(()));
-            }
+            visit(handle, found?.and_then(|found| self.build_index_entry(handle, found)))?;
         }
-        Ok(ControlFlow::Continue(()))
+        Ok(())
     }
 
     /// The event's entry in `/events/index`, with local tags; `None` if the event is hidden or unreadable.
@@ -140,14 +130,12 @@ impl<'a> EventReader<'a> {
 impl EventReader<'_> {
     /// Builds a query that returns at least every published event whose visible parts match `selection`.
     pub(crate) fn build_query(&self, selection: &IndexSelection) -> Result<Query, StoreError> {
-        // An event must have at least one term of each group.
-        let mut terms = Vec::new();
-        for features in &selection.required {
-            terms.push(self.build_term_group(features)?);
-        }
-
         Ok(Query {
-            terms,
+            terms: selection
+                .required
+                .iter()
+                .map(|features| self.build_term_group(features))
+                .collect::<Result<_, _>>()?,
             stored: selection.stored_from.map_or(0, |from| from.0)..=selection.stored_to.map_or(u64::MAX, |to| to.0),
             modified_since: selection.modified_from.map_or(0, |from| from.0),
             ..Query::default()
@@ -156,10 +144,7 @@ impl EventReader<'_> {
 
     /// Lists the search terms of which an event has at least one if it has any of `features`.
     fn build_term_group(&self, features: &BTreeSet<IndexFeature>) -> Result<Vec<SearchTerm>, StoreError> {
-        let mut group = Vec::new();
-        for feature in features {
-            self.append_search_terms_for_feature(feature, &mut group)?;
-        }
+        let mut group = self.to_search_terms(features)?;
 
         // Local tags are not indexed, so add their events by UUID.
         let is_wanted = |tag: &String| features.contains(&IndexFeature::Tag(tag.to_lowercase()));
@@ -186,29 +171,28 @@ impl EventReader<'_> {
     /// A reader that needs to open only the elements with the values or UUIDs that a search names.
     pub(crate) fn for_attribute_search(&self, criteria: &SearchCriteria) -> Result<Self, StoreError> {
         let Some(features) = criteria.attribute_features() else { return Ok(self.clone()) };
-        let mut terms = Vec::new();
-        features.iter().try_for_each(|feature| self.append_search_terms_for_feature(feature, &mut terms))?;
-        Ok(self.with_element_filter(terms))
+        Ok(self.with_element_filter(self.to_search_terms(&features)?))
     }
 
-    fn append_search_terms_for_feature(
+    fn to_search_terms<'f>(
         &self,
-        feature: &IndexFeature,
-        terms: &mut Vec<SearchTerm>,
-    ) -> Result<(), StoreError> {
-        match feature {
-            IndexFeature::Value(text) => terms.push(SearchTerm::Exact(text.clone())),
-            IndexFeature::Tag(name) => terms.push(SearchTerm::Tag(name.clone())),
-            IndexFeature::Tlp(tlp) => terms.push(SearchTerm::Tlp(*tlp)),
-            IndexFeature::Type(name) => terms.push(SearchTerm::Type(name.clone())),
-            IndexFeature::Element(name) => {
-                // A number that was never served names nothing.
-                if let EventName::Uuid(uuid) = self.events.ids.resolve(*name)? {
-                    terms.push(SearchTerm::Element(uuid));
-                }
-            }
+        features: impl IntoIterator<Item = &'f IndexFeature>,
+    ) -> Result<Vec<SearchTerm>, StoreError> {
+        let mut terms = Vec::new();
+        for feature in features {
+            terms.push(match feature.clone() {
+                IndexFeature::Value(text) => SearchTerm::Exact(text),
+                IndexFeature::Tag(name) => SearchTerm::Tag(name),
+                IndexFeature::Tlp(tlp) => SearchTerm::Tlp(tlp),
+                IndexFeature::Type(name) => SearchTerm::Type(name),
+                IndexFeature::Element(name) => match self.events.ids.resolve(name)? {
+                    EventName::Uuid(uuid) => SearchTerm::Element(uuid),
+                    // A number that was never served names nothing.
+                    EventName::Number(_) => continue,
+                },
+            });
         }
-        Ok(())
+        Ok(terms)
     }
 
     /// Answers a conditional HTTP request for a list of events. Returns the list's `ETag`, and also the list unless
@@ -221,7 +205,9 @@ impl EventReader<'_> {
         is_known: impl Fn(&str) -> bool,
         build: impl FnOnce() -> Result<T, E>,
     ) -> Result<ListWithEtag<T>, E> {
-        let key = self.build_cache_key(request)?;
+        // A MISP server's lists also depend on what it has fetched.
+        let fetches = if self.server_formats.is_some() { self.load_last_fetch_token()? } else { Vec::new() };
+        let key = request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches])));
         let cached = key.and_then(|key| self.events.etags.0.get(&key));
         let cached = cached.filter(|cached| is_known(&cached.etag) && cached.local_tags == self.local_tags);
 
@@ -249,12 +235,6 @@ impl EventReader<'_> {
         Ok(result)
     }
 
-    /// Builds the account's cache key for a request. A MISP server's lists also depend on what it has fetched.
-    fn build_cache_key(&self, request: Option<&str>) -> Result<Option<CacheKey>, StoreError> {
-        let fetches = if self.server_formats.is_some() { self.load_last_fetch_token()? } else { Vec::new() };
-        Ok(request.map(|request| (self.account.id, domain::NATIVE.digest(&[request.as_bytes(), &fetches]))))
-    }
-
     /// Whether changes to these events can affect a list. A hidden event without earlier versions cannot.
     fn may_affect_lists(&self, changed: &BTreeSet<ObjectUuid>) -> Result<bool, StoreError> {
         for event in changed.iter().filter(|event| self.handles_kind_of_event(event)) {
@@ -270,9 +250,6 @@ impl EventReader<'_> {
 
 /// The same length as MISP's entity tags, which are SHA-1 hashes.
 const ETAG_BYTES: usize = 20;
-
-/// An account, and the digest of its request.
-type CacheKey = (AccountId, [u8; 32]);
 
 /// A list with its entity tag, which is computed from the body so that hidden events cannot change it.
 pub(crate) struct ListWithEtag<T> {

@@ -1,6 +1,5 @@
 //! Lists of events that mix published ones with drafts, and lookups of single elements in them.
 
-use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::{BTreeSet, VecDeque};
 use std::num::NonZeroUsize;
@@ -11,7 +10,7 @@ use std::thread::{Builder, Scope, ScopedJoinHandle, available_parallelism, scope
 use cresset_hub::access::{ObjectHandle, Query, READERS_MAX};
 use cresset_interop::misp::served::{Element, ElementKind, EventName, ServedEvent};
 use cresset_misp_events::{
-    Annotated, AnnotationTarget, IndexEntry, IndexFeature, IndexSelection, ResultOrder, SortKey,
+    Annotated, AnnotationTarget, IndexEntry, IndexFeature, IndexSelection, ResultOrder, SearchCriteria, SortKey,
 };
 use cresset_protocol::ids::ObjectUuid;
 use cresset_provenance::StoreError;
@@ -97,14 +96,7 @@ impl ListedEvent<'_, '_> {
 
     /// The event's sort key, for an order based on event fields.
     pub(crate) fn compute_sort_key(&self, order: &ResultOrder) -> Result<Option<SortKey>, StoreError> {
-        let to_key = |handle: &ObjectHandle| {
-            order.key_of_published(
-                &handle.object.uuid,
-                self.reader.find_timestamp(handle),
-                self.reader.find_publish_time(handle),
-            )
-        };
-        match self.published_handle().and_then(to_key) {
+        match self.published_handle().and_then(|handle| self.reader.find_sort_key_in_record(order, handle)) {
             Some(key) => Ok(self.reader.decide_visibility(self.handle)?.grant().map(|_| key)),
             None => Ok(self.load_index_entry()?.map(|line| order.key(line.fields(), line.fields()))),
         }
@@ -135,6 +127,16 @@ impl LocatedElement {
 }
 
 impl<'a> EventReader<'a> {
+    /// A published event's sort key; `None` if the order needs its index entry.
+    pub(crate) fn find_sort_key_in_record(&self, order: &ResultOrder, handle: &ObjectHandle) -> Option<SortKey> {
+        order.key_of_published(&handle.object.uuid, self.find_timestamp(handle), self.find_publish_time(handle))
+    }
+
+    /// Whether the version and storage time of a published event meet the criteria.
+    pub(crate) fn matches_times(&self, criteria: &SearchCriteria, handle: &ObjectHandle) -> bool {
+        criteria.accept_published(self.find_timestamp(handle), self.find_publish_time(handle))
+    }
+
     /// Calls `visit` for each event that may match `query`, until it breaks; the caller must confirm each match.
     /// The organisation's unpublished drafts come first, in the order in which they were saved, and then the
     /// published events. `listing` says whether to include drafts, and whether to list only the organisation's own
@@ -149,15 +151,20 @@ impl<'a> EventReader<'a> {
         let Some(drafted) = self.visit_drafts(listing, query, visit)? else { return Ok(()) };
 
         // The organisation's own events can only have been published by this hub.
-        let local_query = match listing {
-            ListingScope::Own => Some(Query { origins: vec![self.events.hub.id()], ..query.clone() }),
-            _ => None,
-        };
+        let mut query = query.clone();
+        if listing == ListingScope::Own {
+            query.origins = vec![self.events.hub.id()];
+        }
 
-        for handle in self.scan_current_versions(local_query.as_ref().unwrap_or(query)) {
+        for handle in self.scan_current_versions(&query) {
             let handle = &handle?;
-            let Some(reader) = &self.choose_reader_for_event(listing, handle)? else { continue };
-            if drafted.contains(&handle.object.uuid) {
+            // Authors may see more of an event than others do.
+            let as_author = match listing {
+                ListingScope::AsAuthor | ListingScope::Own => self.build_reader_for_own_event(handle)?,
+                ListingScope::Published | ListingScope::WithDrafts => None,
+            };
+            let reader = as_author.as_ref().unwrap_or(self);
+            if drafted.contains(&handle.object.uuid) || (listing == ListingScope::Own && as_author.is_none()) {
                 continue;
             }
 
@@ -167,18 +174,6 @@ impl<'a> EventReader<'a> {
             }
         }
         Ok(())
-    }
-
-    /// Chooses the reader for a published event: authors may see more of it than others do. Returns `None` if the
-    /// event is outside `listing`.
-    fn choose_reader_for_event(&self, listing: ListingScope, handle: &ObjectHandle) -> Result<Option<Cow<'_, Self>>> {
-        Ok(match listing {
-            ListingScope::Published | ListingScope::WithDrafts => Some(Cow::Borrowed(self)),
-            ListingScope::AsAuthor => {
-                Some(self.build_reader_for_own_event(handle)?.map_or(Cow::Borrowed(self), Cow::Owned))
-            }
-            ListingScope::Own => self.build_reader_for_own_event(handle)?.map(Cow::Owned),
-        })
     }
 
     /// If the account's organisation published this event, returns a reader that gives its authors full access.

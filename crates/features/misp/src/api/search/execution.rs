@@ -41,11 +41,12 @@ impl RestSearch<'_, '_> {
     /// Collects the requested page of results.
     pub(super) fn collect_result_page(&self) -> Result<RestSearchPage> {
         let Self { criteria, options, .. } = *self;
+        let mut page = RestSearchPage::new(criteria, options.format);
         if options.format == ReturnFormat::Text && criteria.is_plain() && !options.without_listed {
-            return self.collect_value_list_page();
+            self.fill_with_values(&mut page)?;
+            return if page.is_too_long() { Err(ApiError::response_too_long()) } else { Ok(page) };
         }
 
-        let mut page = RestSearchPage::new(criteria, options.format);
         match &criteria.order {
             Some(order) if order.is_by_event() => self.fill_in_event_order(order, &mut page)?,
             _ => self.fill_in_listing_order(&mut page)?,
@@ -72,10 +73,7 @@ impl RestSearch<'_, '_> {
     fn fill_in_event_order(&self, order: &ResultOrder, page: &mut RestSearchPage) -> Result<()> {
         let mut events = Vec::<(SortKey, ObjectUuid)>::new();
         self.reader.for_each_listed_event(self.listing_scope(), self.query, &mut |listed| {
-            let is_accepted =
-                listed.published_handle().is_none_or(|handle| self.matches_version_and_storage_time(handle));
-            if is_accepted
-                && self.entry_may_match(listed)?
+            if self.entry_may_match(listed)?
                 && let Some(key) = listed.compute_sort_key(order)?
             {
                 events.push((key, *listed.uuid()));
@@ -96,13 +94,13 @@ impl RestSearch<'_, '_> {
     /// Fills the page from the events as they are listed. Reads ahead if every event will be opened.
     fn fill_in_listing_order(&self, page: &mut RestSearchPage) -> Result<()> {
         let Self { reader, criteria, query, .. } = *self;
-        let mut visit = |listed: &ListedEvent<'_, '_>| self.add_listed_event(listed, page);
+        let mut visit = |listed: &ListedEvent<'_, '_>| self.add_matches_until_full(self.open_candidate(listed)?, page);
 
         let opens_every_event = !query.terms.is_empty() || !criteria.asks_for_event_fields();
         if opens_every_event {
             // One extra result shows that the page is full.
             let expected = criteria.page.skipped().saturating_add(criteria.page.taken()).saturating_add(1);
-            let accept = |handle: &ObjectHandle| self.matches_version_and_storage_time(handle);
+            let accept = |handle: &ObjectHandle| reader.matches_times(criteria, handle);
             reader.for_each_prefetched_event(self.listing_scope(), query, accept, expected, &mut visit)?;
         } else {
             reader.for_each_listed_event(self.listing_scope(), query, &mut visit)?;
@@ -110,45 +108,23 @@ impl RestSearch<'_, '_> {
         Ok(())
     }
 
-    /// Opens an event if it may match, and adds its results. Breaks once the page is full.
-    fn add_listed_event(
-        &self,
-        listed: &ListedEvent<'_, '_>,
-        page: &mut RestSearchPage,
-    ) -> Result<ControlFlow<()>, ContributionError> {
-        match listed.published_handle() {
-            Some(handle) if !self.matches_version_and_storage_time(handle) => Ok(ControlFlow::Continue(())),
-            // Events selected by an index nearly always match, so they are opened without checking their entries first.
-            Some(_) if !self.query.terms.is_empty() => {
-                self.add_matches_until_full(self.open_if_matching(listed)?, page)
-            }
-            _ if self.entry_may_match(listed)? => self.add_matches_until_full(listed.open()?, page),
-            _ => Ok(ControlFlow::Continue(())),
+    /// Opens an event if it passes the filters on event fields.
+    fn open_candidate(&self, listed: &ListedEvent<'_, '_>) -> Result<Option<EventView>, ContributionError> {
+        // Events selected by an index nearly always match, so they are opened without checking their entries first.
+        if listed.published_handle().is_some() && !self.query.terms.is_empty() {
+            let may_hold = |event: &EventView| event.to_index_entry().is_some_and(|line| self.criteria.may_hold(&line));
+            return Ok(listed.open()?.filter(|event| !self.criteria.asks_for_event_fields() || may_hold(event)));
         }
+        Ok(if self.entry_may_match(listed)? { listed.open()? } else { None })
     }
 
-    /// Returns whether the version and storage time of a published event meet the criteria.
-    pub(super) fn matches_version_and_storage_time(&self, handle: &ObjectHandle) -> bool {
-        self.criteria.accept_published(self.reader.find_timestamp(handle), self.reader.find_publish_time(handle))
-    }
-
-    /// Opens a published event, and returns it if it passes the filters on event fields.
-    fn open_if_matching(&self, listed: &ListedEvent<'_, '_>) -> Result<Option<EventView>, ContributionError> {
-        let Some(event) = listed.open()? else { return Ok(None) };
-        if self.criteria.asks_for_event_fields()
-            && !event.to_index_entry().is_some_and(|line| self.criteria.may_hold(&line))
-        {
-            return Ok(None);
-        }
-        Ok(Some(event))
-    }
-
-    /// Whether an event may match, judging by its index entry. That of a published event is read only if needed.
+    /// Whether an event may match, judging by its times and its index entry. That of a published event is read only if needed.
     pub(super) fn entry_may_match(&self, listed: &ListedEvent<'_, '_>) -> Result<bool, ContributionError> {
-        if listed.published_handle().is_some() && !self.criteria.asks_for_event_fields() {
-            return Ok(true);
-        }
-        Ok(listed.load_index_entry()?.is_some_and(|line| self.criteria.may_hold(&line)))
+        Ok(match listed.published_handle() {
+            Some(handle) if !self.reader.matches_times(self.criteria, handle) => false,
+            Some(_) if !self.criteria.asks_for_event_fields() => true,
+            _ => listed.load_index_entry()?.is_some_and(|line| self.criteria.may_hold(&line)),
+        })
     }
 
     /// Adds the matches of an event, if there is one. Breaks once the page is full or too long.
@@ -165,41 +141,23 @@ impl RestSearch<'_, '_> {
     }
 
     /// Runs a plain search for a list of values, which renders only the events that need it.
-    fn collect_value_list_page(&self) -> Result<RestSearchPage> {
-        let mut page = RestSearchPage::new(self.criteria, self.options.format);
-        for handle in self.reader.scan_current_versions(self.query) {
-            let handle = &handle?;
-            if self.published_event_may_match(handle)? && !self.add_matching_values_to_page(handle, &mut page)? {
-                break;
-            }
-        }
+    fn fill_with_values(&self, page: &mut RestSearchPage) -> Result<(), ContributionError> {
+        self.reader.for_each_listed_event(ListingScope::Published, self.query, &mut |listed| {
+            let (Some(handle), true) = (listed.published_handle(), self.entry_may_match(listed)?) else {
+                return Ok(ControlFlow::Continue(()));
+            };
 
-        if page.is_too_long() { Err(ApiError::response_too_long()) } else { Ok(page) }
-    }
-
-    /// Returns whether a published event may match, without opening it.
-    fn published_event_may_match(&self, handle: &ObjectHandle) -> Result<bool> {
-        if !self.matches_version_and_storage_time(handle) {
-            return Ok(false);
-        }
-        if !self.criteria.asks_for_event_fields() {
-            return Ok(true);
-        }
-        Ok(self.reader.load_index_entry(handle)?.is_some_and(|line| self.criteria.may_hold(&line)))
-    }
-
-    /// Adds an event's matching values; returns whether the page has room for more.
-    fn add_matching_values_to_page(&self, handle: &ObjectHandle, page: &mut RestSearchPage) -> Result<bool> {
-        // Reading the indicators directly is much cheaper than rendering the event, but not always possible.
-        if let Some(mut indicators) = self.reader.find_matching_indicators_without_rendering(handle, self.criteria)? {
+            // Reading the indicators directly is much cheaper than rendering the event, but not always possible.
+            let Some(mut indicators) = self.reader.find_matching_indicators_without_rendering(handle, self.criteria)?
+            else {
+                return self.add_matches_until_full(listed.open()?, page);
+            };
             if let Some(filter) = self.detection_filter {
                 filter.remove_excluded_indicators(handle, &mut indicators)?;
             }
-            return Ok(page.add_results(results::render_block_list(indicators)));
-        }
-
-        let Some(event) = self.reader.load_content(handle)? else { return Ok(true) };
-        Ok(self.add_matches(&event, page)?)
+            let has_room = page.add_results(results::render_block_list(indicators));
+            Ok(if has_room { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        })
     }
 
     /// Analysts find their organisation's drafts, as in MISP. Exports and arrival times are for published events only.
@@ -220,18 +178,10 @@ impl RestSearch<'_, '_> {
 
     /// Adds an event's matches to the results; returns whether the page has room for more.
     fn add_matches(&self, event: &EventView, page: &mut RestSearchPage) -> Result<bool, ContributionError> {
-        if self.options.scope != RestSearchScope::Events {
-            return self.add_elements(event, page);
-        }
-        if !self.matches_after_filtering(event)? {
+        if self.options.scope == RestSearchScope::Events && !self.matches_after_filtering(event)? {
             return Ok(true);
         }
-
-        match self.options.format {
-            // These formats have one result for each event. The others list its attributes.
-            ReturnFormat::Json | ReturnFormat::Stix => self.add_event(event, page),
-            _ => self.add_elements(event, page),
-        }
+        if self.options.returns_events() { self.add_event(event, page) } else { self.add_elements(event, page) }
     }
 
     /// Adds an event's matching attributes or objects; returns whether the page has room for more.
@@ -310,7 +260,17 @@ impl RestSearch<'_, '_> {
                 portion.retain(|_| false);
                 store_error = Some(error);
             }
-            self.enrich_and_trim_portion(portion, &mut sightings, &mut related);
+
+            portion.add_sightings(&mut sightings);
+            if self.options.without_listed {
+                self.remove_warning_listed(portion);
+            }
+            related.move_into_event(portion);
+            self.criteria.narrow(portion);
+            if self.criteria.metadata {
+                portion.retain_metadata();
+            }
+            self.options.detail.apply_detail_options_recursively(portion.fields_mut(), self.warning_lists);
         };
 
         let written = match self.options.format {
@@ -320,30 +280,7 @@ impl RestSearch<'_, '_> {
         };
 
         // Now report the error that the callback could not return.
-        match store_error {
-            Some(error) => Err(error),
-            None => Ok(written),
-        }
-    }
-
-    /// Adds the requested context to a portion of an event, and removes what was not asked for.
-    fn enrich_and_trim_portion(
-        &self,
-        portion: &mut ServedEvent,
-        sightings: &mut SightingsByAttribute,
-        related: &mut RelatedEvents,
-    ) {
-        portion.add_sightings(sightings);
-        if self.options.without_listed {
-            self.remove_warning_listed(portion);
-        }
-        related.move_into_event(portion);
-
-        self.criteria.narrow(portion);
-        if self.criteria.metadata {
-            portion.retain_metadata();
-        }
-        self.options.detail.apply_detail_options_recursively(portion.fields_mut(), self.warning_lists);
+        store_error.map_or(Ok(written), Err)
     }
 
     pub(super) fn write_response(&self, mut page: RestSearchPage, out: &mut ResponseWriter) -> Result<()> {

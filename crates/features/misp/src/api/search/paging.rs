@@ -21,7 +21,7 @@ use super::output_options::ReturnFormat;
 use super::results::{self, DetectionResultFilter, RestSearchPage};
 use crate::api::error::{ApiError, Result};
 use crate::api::params::list_items;
-use crate::api::state::RESPONSE_BYTES_MAX;
+use crate::api::state::check_response_size;
 use crate::contributions::ContributionError;
 use crate::ids::parse_json_uuid;
 use crate::reader::{Ending, EventView, ListedEvent};
@@ -274,7 +274,7 @@ impl RestSearch<'_, '_> {
         &self,
         listed: &ListedEvent<'_, '_>,
     ) -> Result<Option<(ResultKey, EventState)>, ContributionError> {
-        if listed.published_handle().is_some_and(|handle| !self.matches_version_and_storage_time(handle)) {
+        if listed.published_handle().is_some_and(|handle| !self.reader.matches_times(self.criteria, handle)) {
             return Ok(None);
         }
         let Some(state) = listed.find_state()? else { return Ok(None) };
@@ -291,8 +291,7 @@ impl RestSearch<'_, '_> {
         let mut keys = Vec::new();
         let query = Query { uuids: first.event..=first.event, ..self.query.clone() };
         self.reader.for_each_listed_event(self.listing_scope(), &query, &mut |listed| {
-            let is_in_time = listed.published_handle().is_none_or(|it| self.matches_version_and_storage_time(it));
-            if is_in_time && self.entry_may_match(listed)? {
+            if self.entry_may_match(listed)? {
                 keys = self.find_keys_of_matches(listed, first)?;
             }
             Ok(ControlFlow::Break(()))
@@ -563,7 +562,7 @@ impl ElementTexts {
     fn insert(&mut self, event: ObjectUuid, element: ObjectUuid, text: Option<String>) -> Result<()> {
         self.bytes += text.as_ref().map_or(0, String::len);
         self.texts.entry((event, element)).or_default().push(text);
-        if self.bytes > RESPONSE_BYTES_MAX { Err(ApiError::response_too_long()) } else { Ok(()) }
+        check_response_size(self.bytes)
     }
 }
 

@@ -11,7 +11,7 @@ use std::hash::BuildHasher;
 use cresset_hub::access::ObjectHandle;
 use cresset_hub::detection::{DetectionDecision, ExclusionReason, IndicatorAssessor, Use};
 use cresset_interop::indicator::Indicator;
-use cresset_interop::misp::served::{Fields, ServedEvent, members_mut};
+use cresset_interop::misp::served::{Fields, ServedEvent, members_mut, text_field};
 use cresset_interop::misp::suricata::suricata_rules;
 use cresset_interop::misp::warninglist::WarningLists;
 use cresset_interop::observable::{Observable, plain_value};
@@ -184,37 +184,30 @@ pub(super) fn render_matches<'e>(
         ReturnFormat::Json if returns_objects(options) => render_each_match(matches, move |(_, object)| {
             Some(options.detail.render_object(fields, filter_object_attributes(object, criteria), lists).to_string())
         }),
-        _ => render_attributes(event, matches, options, lists),
+        ReturnFormat::Stix => render_stix(convert_attributes(event, matches.iter().map(|(_, attribute)| *attribute))),
+        _ => render_each_match(matches, move |(object, attribute)| {
+            render_attribute(fields, object, attribute, options, lists)
+        }),
     };
     PortionMatches { results: Box::new(keys.into_iter().zip(texts)), shared }
 }
 
-/// Renders matching attributes in the requested format.
-fn render_attributes<'e>(
-    event: &'e ServedEvent,
-    matches: Vec<ElementMatch<'e>>,
-    options: &'e SearchOutputOptions,
-    lists: &'e WarningLists,
-) -> RenderedMatches<'e> {
-    let fields = event.fields();
+/// An attribute in the requested format; `None` if that cannot express it alone.
+fn render_attribute(
+    event: &Fields,
+    object: Option<&Fields>,
+    attribute: &Fields,
+    options: &SearchOutputOptions,
+    lists: &WarningLists,
+) -> Option<String> {
     match options.format {
-        ReturnFormat::Stix => render_stix(convert_attributes(event, matches.iter().map(|(_, attribute)| *attribute))),
-        ReturnFormat::Json => render_each_match(matches, move |(object, attribute)| {
-            Some(options.detail.render_attribute(fields, object, attribute, lists).to_string())
-        }),
-        ReturnFormat::Csv => {
-            render_each_match(matches, move |(object, attribute)| Some(options.table.row(fields, object, attribute)))
-        }
-        ReturnFormat::Text => render_each_match(matches, |(_, attribute)| {
-            render_value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?)
-        }),
-        ReturnFormat::Suricata => render_each_match(matches, move |(_, attribute)| suricata_rules(fields, attribute)),
-        ReturnFormat::Zeek => {
-            render_each_match(matches, move |(_, attribute)| output_options::render_lines(fields, attribute))
-        }
-        ReturnFormat::Cache => {
-            render_each_match(matches, move |(_, attribute)| render_cache_line(fields, attribute, options))
-        }
+        ReturnFormat::Json => Some(options.detail.render_attribute(event, object, attribute, lists).to_string()),
+        ReturnFormat::Csv => Some(options.table.row(event, object, attribute)),
+        ReturnFormat::Text => render_value_line(attribute.get("type")?.as_str()?, attribute.get("value")?.as_str()?),
+        ReturnFormat::Suricata => suricata_rules(event, attribute),
+        ReturnFormat::Zeek => output_options::render_lines(event, attribute),
+        ReturnFormat::Cache => render_cache_line(event, attribute, options),
+        ReturnFormat::Stix => None,
     }
 }
 
@@ -443,5 +436,5 @@ impl<'a> DetectionResultFilter<'a> {
 }
 
 fn uuid_of(element: &Fields) -> &str {
-    element.get("uuid").and_then(Value::as_str).unwrap_or_default()
+    text_field(element, "uuid")
 }
