@@ -137,7 +137,10 @@ impl MispConnector {
         error: Option<&ConnectorError>,
     ) -> SyncReport {
         // Count all outcomes before the list of events is cut short.
-        let outcomes = count_outcomes(&events);
+        let mut outcomes = BTreeMap::new();
+        for event in &events {
+            *outcomes.entry(event.outcome.clone()).or_default() += 1;
+        }
         events.truncate(EVENTS_SHOWN_MAX);
 
         let retry_after = error.and_then(ConnectorError::retry_after);
@@ -183,20 +186,18 @@ impl MispConnector {
         if self.config.push {
             warnings.extend(collect_push_permission_warnings(&server, &capabilities).await);
         }
-        warnings.extend(self.build_missing_organisations_warning(&server).await);
-        warnings.extend(collect_link_warnings(&server).await);
-        Ok((format!("MISP {}", capabilities.version), warnings))
-    }
-
-    /// Warns if a pull would publish nothing: it takes only the events of local or configured organisations.
-    async fn build_missing_organisations_warning(&self, server: &MispServerClient) -> Option<String> {
+        // A pull takes only the events of local or configured organisations.
         match server.fetch_local_organisations().await {
             Ok(organisations) if organisations.is_empty() && self.config.organisations.is_empty() => {
-                Some("the server has no local organisation, so none of its events is published".to_owned())
+                warnings.push("the server has no local organisation, so none of its events is published".to_owned());
             }
-            Ok(_) => None,
-            Err(error) => Some(format!("{error}; name the organisations whose events are yours in `organisations`")),
+            Ok(_) => {}
+            Err(error) => {
+                warnings.push(format!("{error}; name the organisations whose events are yours in `organisations`"))
+            }
         }
+        warnings.extend(collect_link_warnings(&server).await);
+        Ok((format!("MISP {}", capabilities.version), warnings))
     }
 
     /// Reads as the server's account, on a blocking thread.
@@ -311,36 +312,18 @@ impl MispConnector {
         }
 
         self.handle.set_backlog(waiting + state.left_out as u64);
-        self.handle.set_item_problem(self.describe_backlog(state.left_out, failed));
+        self.handle.set_item_problem(match (state.left_out, failed) {
+(0, 0) => None,
+(0, _) => Some(Problem::hinted(
+format!("{failed} {} could not be transferred", if failed == 1 { "event" } else { "events" }),
+format!("`cresset connector misp status {}` says why", self.name()),
+)),
+(left_out, _) => Some(Problem::hinted(
+format!("no room for {left_out} of the listed events: a connector tracks about 500,000"),
+"limit the events that the server lists for this connector, and fetch the others with a second connector",
+)),
+});
     }
-
-    /// Explains to the operator that events were left out or, failing that, could not be transferred.
-    fn describe_backlog(&self, left_out: usize, failed: u64) -> Option<Problem> {
-        if left_out > 0 {
-            return Some(Problem::hinted(
-                format!("no room for {left_out} of the listed events: a connector tracks about 500,000"),
-                "limit the events that the server lists for this connector, and fetch the others with a second connector",
-            ));
-        }
-        if failed == 0 {
-            return None;
-        }
-
-        let name = &self.config.name;
-        let events = if failed == 1 { "event" } else { "events" };
-        Some(Problem::hinted(
-            format!("{failed} {events} could not be transferred"),
-            format!("`cresset connector misp status {name}` says why"),
-        ))
-    }
-}
-
-fn count_outcomes(events: &[EventOutcome]) -> BTreeMap<String, usize> {
-    let mut outcomes = BTreeMap::new();
-    for event in events {
-        *outcomes.entry(event.outcome.clone()).or_default() += 1;
-    }
-    outcomes
 }
 
 /// Returns warnings about the permissions that pushing needs and that the API key lacks.

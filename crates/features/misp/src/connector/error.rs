@@ -91,14 +91,14 @@ pub(super) struct FailureCounter {
 }
 
 impl FailureCounter {
-    pub(super) fn record_success(&mut self) {
-        self.consecutive = 0;
-    }
-
-    /// Returns the error when the threshold is reached, or when the server asks for a pause.
-    pub(super) fn record_failure_or_abort(&mut self, error: ConnectorError) -> Result<()> {
-        self.consecutive += 1;
-        if self.consecutive >= FAILURES_MAX || error.retry_after().is_some() { Err(error) } else { Ok(()) }
+    /// Returns `None` for a failure that is tolerated, and the error when the threshold is reached or the server asks
+    /// for a pause.
+    pub(super) fn record<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
+        self.consecutive = if outcome.is_ok() { 0 } else { self.consecutive + 1 };
+        match outcome {
+            Err(error) if self.consecutive >= FAILURES_MAX || error.retry_after().is_some() => Err(error),
+            outcome => Ok(outcome.ok()),
+        }
     }
 }
 
@@ -110,7 +110,7 @@ pub(super) struct StageErrors {
 
 impl StageErrors {
     /// Returns the error immediately if the server asks for a pause; otherwise defers it to `finish`.
-    pub(super) fn defer_error_unless_throttled(&mut self, outcome: Result<()>) -> Result<()> {
+    pub(super) fn record(&mut self, outcome: Result<()>) -> Result<()> {
         match outcome {
             Err(error) if error.retry_after().is_some() => return Err(error),
             Err(error) if self.error.is_none() => self.error = Some(error),

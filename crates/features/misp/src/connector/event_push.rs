@@ -116,27 +116,29 @@ impl EventPush<'_> {
         let before = self.previous_progress();
         let mut progress = SyncProgress { was_pushed: true, ..before };
 
-        match self.push_and_retract_elements(state, &mut progress).await {
+        let pushed = self.push_and_retract_elements(state, &mut progress).await;
+        let (entry, progress) = match &pushed {
             // The server has answered. If it declined a first push, there is nothing to retract later.
             Ok(Some(entry)) => {
                 let was_pushed = before.was_pushed || entry.outcome != SyncOutcome::Declined;
-                let verified = SyncProgress { was_pushed, view, failed_updates: 0, is_verified: true, ..progress };
-                self.record_entry(state, entry, verified)?;
-                failures.record_success();
+                (entry.clone(), SyncProgress { was_pushed, view, failed_updates: 0, is_verified: true, ..progress })
             }
             // Withdrawn or restricted meanwhile; the next run handles it.
             Ok(None) => {
-                let reason = "the event is no longer visible to this connector";
-                self.record_entry(state, SyncEntry::new(self.version, SyncOutcome::Failed, reason), progress)?;
+                let entry = SyncEntry::new(
+                    self.version,
+                    SyncOutcome::Failed,
+                    "the event is no longer visible to this connector",
+                );
+                return self.record_entry(state, entry, progress).map(drop);
             }
             Err(error) => {
-                // Record the failure first, so that it is kept even if the run ends here.
-                let failed = build_failed_push_entry(self.previous.cloned(), self.version, &error);
-                self.record_entry(state, failed, progress.with_failed_update())?;
-                failures.record_failure_or_abort(error)?;
+                (build_failed_push_entry(self.previous.cloned(), self.version, error), progress.with_failed_update())
             }
-        }
-        Ok(())
+        };
+        // Record the outcome first, so that it is kept even if the run ends here.
+        self.record_entry(state, entry, progress)?;
+        failures.record(pushed).map(drop)
     }
 
     /// Stores the event's entry with `progress`. Returns the number of entries that did not fit.

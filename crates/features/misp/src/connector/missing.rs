@@ -65,18 +65,16 @@ pub(super) async fn check_and_withdraw_unlisted(
             // Withdrawn "as an error", recipients keep a hidden copy, so nothing is lost.
             withdraw_event_as_error(connector, event, entry).await?
         } else {
-            SyncEntry { detail: format_withdrawal_advice(&connector.config.name, &event, is_mass_loss), ..entry }
+            let (name, uuid) = (&connector.config.name, event.hyphenated());
+            let caution = if is_mass_loss { "many events vanished at once, check the API key; " } else { "" };
+            let detail = format!(
+                "{caution}other hubs still have the event: `cresset connector misp withdraw {name} {uuid}` empties it"
+            );
+            SyncEntry { detail, ..entry }
         };
         state.record_outcomes(vec![(event, entry)])?;
     }
     Ok(())
-}
-
-/// Tells the operator how to withdraw an event that has vanished from the server `name`.
-fn format_withdrawal_advice(name: &str, event: &ObjectUuid, is_mass_loss: bool) -> String {
-    let uuid = event.hyphenated();
-    let caution = if is_mass_loss { "many events vanished at once, check the API key; " } else { "" };
-    format!("{caution}other hubs still have the event: `cresset connector misp withdraw {name} {uuid}` empties it")
 }
 
 /// Asks the server about unlisted events. Returns those that were deleted or unpublished, and records the others
@@ -89,18 +87,14 @@ async fn find_removed_and_record_edited(
     let mut failures = FailureCounter::default();
 
     for (event, entry) in state.list_entries_with_outcome(&[SyncOutcome::Unlisted]).into_iter().take(CHECKS_MAX) {
-        match classify_unlisted_event(server, &event, &entry).await {
-            Ok(SyncOutcome::Unlisted) if entry.is_edited => {}
-            Ok(SyncOutcome::Unlisted) => {
+        match failures.record(classify_unlisted_event(server, &event, &entry).await)? {
+            None => {}
+            Some(SyncOutcome::Unlisted) if entry.is_edited => {}
+            Some(SyncOutcome::Unlisted) => {
                 state.record_outcomes(vec![(event, SyncEntry { is_edited: true, ..entry })])?;
             }
-            Ok(outcome) => removed.push((event, SyncEntry { outcome, ..entry })),
-            Err(error) => {
-                failures.record_failure_or_abort(error)?;
-                continue;
-            }
+            Some(outcome) => removed.push((event, SyncEntry { outcome, ..entry })),
         }
-        failures.record_success();
     }
 
     Ok(removed)
@@ -196,8 +190,15 @@ impl MispConnector {
         // The sync state stays locked, so that no run interferes.
         let mut guard = self.state.lock().await;
         let state = self.get_or_load_state(&mut guard)?;
-        let entry =
-            find_withdrawable_entry(state, &uuid).ok_or_else(|| not_withdrawable_error(event, &self.config.name))?;
+        let ended = [SyncOutcome::Deleted, SyncOutcome::Unpublished, SyncOutcome::Refused];
+        let Some(entry) = state.get(&uuid).filter(|entry| entry.is_theirs && ended.contains(&entry.outcome)).cloned()
+        else {
+            let message =
+                format!("event {event} was not published for `{}`, or is still shared by that server", self.name());
+            return Err(ServiceError::not_found_with_message(message).with_hint(
+"`cresset connector misp status` lists the events that can be withdrawn; change any other event where it was published",
+));
+        };
 
         // Lock the event against edits. `version` is the one now published, and `last_version` its empty successor.
         let contributions = &self.events.contributions;
@@ -238,19 +239,6 @@ impl MispConnector {
             .map_err(ServiceError::integrity_error)?;
         Ok((published.version, successor))
     }
-}
-
-/// Returns an event's entry if it was published for this server, and the server no longer shares it.
-fn find_withdrawable_entry(state: &SyncState, event: &ObjectUuid) -> Option<SyncEntry> {
-    let ended = [SyncOutcome::Deleted, SyncOutcome::Unpublished, SyncOutcome::Refused];
-    state.get(event).filter(|entry| entry.is_theirs && ended.contains(&entry.outcome)).cloned()
-}
-
-fn not_withdrawable_error(event: &str, name: &str) -> ServiceError {
-    let message = format!("event {event} was not published for `{name}`, or is still shared by that server");
-    ServiceError::not_found_with_message(message).with_hint(
-        "`cresset connector misp status` lists the events that can be withdrawn; change any other event where it was published",
-    )
 }
 
 #[cfg(test)]

@@ -45,13 +45,27 @@ pub(super) async fn pull_and_share_proposals(
     // List the proposals since the time at which the last run stopped.
     let now = connector.hub.now().0;
     let since = state.cursor().proposals_since.unwrap_or(now.saturating_sub(FIRST_RUN_S));
-    let listing = fetch_proposals_since(server, since).await?;
-    let Some(mut cursor) = listing.compute_next_cursor(since, now) else { return Ok(()) };
+    let mut listed = Vec::new();
+    let mut has_more = true;
+    for page in 1..=PAGES_MAX {
+        let filter = format!("all:1/timestamp:{since}/sort:timestamp/limit:{PROPOSALS_PAGE}/page:{page}");
+        let batch = server.fetch_proposals(&filter).await?;
+        has_more = batch.len() >= PROPOSALS_PAGE;
+        listed.extend(batch);
+        if !has_more {
+            break;
+        }
+    }
+    let Some(newest) = listed.iter().filter_map(parse_timestamp).max() else { return Ok(()) };
+    // A list that was cut short may end in the middle of a second, so repeat that second, but still advance.
+    let listed_until = if has_more { newest.max(since.saturating_add(1)) } else { newest.saturating_add(1) };
+    // Stay a little in the past, in case the server's clock is slow.
+    let mut cursor = listed_until.min(now.saturating_sub(CLOCK_SKEW_S));
 
     let mut creators = source.fetch_local_creators(&connector.config).await?.unwrap_or_default();
     // The server attributes proposals pushed by this hub to the sync user's organisation, so do not pull those back.
     creators.remove(&server.fetch_own_organisation().await?.1);
-    let by_event = group_local_proposals_by_event(connector, listing.proposals, &creators)?;
+    let by_event = group_local_proposals_by_event(connector, listed, &creators)?;
 
     // If an event's proposals cannot be imported yet, move the cursor back, within a limit, to list them again.
     let earliest_retry = now.saturating_sub(FIRST_RUN_S);
@@ -71,42 +85,6 @@ pub(super) async fn pull_and_share_proposals(
 
     // Save the cursor, but never earlier than where this run began.
     Ok(state.set_cursor(PullCursor { proposals_since: Some(cursor.max(since)), ..state.cursor().clone() })?)
-}
-
-struct ProposalListing {
-    proposals: Vec<Fields>,
-    /// Whether the page limit was reached, so that the server may have more.
-    is_cut_short: bool,
-}
-
-impl ProposalListing {
-    /// Computes the time at which the next run resumes, for a list that began at `since`. Returns `None` if no
-    /// proposal has a timestamp.
-    fn compute_next_cursor(&self, since: u64, now: u64) -> Option<u64> {
-        let newest = self.proposals.iter().filter_map(parse_timestamp).max()?;
-
-        // A list that was cut short may end in the middle of a second, so repeat that second, but still advance.
-        let listed_until =
-            if self.is_cut_short { newest.max(since.saturating_add(1)) } else { newest.saturating_add(1) };
-
-        // Stay a little in the past, in case the server's clock is slow.
-        Some(listed_until.min(now.saturating_sub(CLOCK_SKEW_S)))
-    }
-}
-
-/// Lists the server's proposals from a time on, ordered by time.
-async fn fetch_proposals_since(server: &MispServerClient, since: u64) -> Result<ProposalListing> {
-    let mut proposals = Vec::new();
-    for page in 1..=PAGES_MAX {
-        let filter = format!("all:1/timestamp:{since}/sort:timestamp/limit:{PROPOSALS_PAGE}/page:{page}");
-        let batch = server.fetch_proposals(&filter).await?;
-        let is_last_page = batch.len() < PROPOSALS_PAGE;
-        proposals.extend(batch);
-        if is_last_page {
-            return Ok(ProposalListing { proposals, is_cut_short: false });
-        }
-    }
-    Ok(ProposalListing { proposals, is_cut_short: true })
 }
 
 /// Groups the proposals of `creators` by their event's UUID at this hub, and drops all others.
@@ -201,13 +179,9 @@ pub(super) async fn push(
             });
 
         // Progress is recorded only on success, so the next run retries a failed event.
-        match push_event_sightings(server, &event, sightings.await?).await {
-            Ok(count) => {
-                state.sightings += count;
-                state.record_progress(vec![(event, progress)])?;
-                failures.record_success();
-            }
-            Err(error) => failures.record_failure_or_abort(error)?,
+        if let Some(count) = failures.record(push_event_sightings(server, &event, sightings.await?).await)? {
+            state.sightings += count;
+            state.record_progress(vec![(event, progress)])?;
         }
     }
     Ok(())
@@ -275,16 +249,11 @@ pub(super) async fn pull(connector: &MispConnector, source: &PullSource, state: 
     let local_creators = source.fetch_local_creators(&connector.config).await?.unwrap_or_default();
     let mut failures = FailureCounter::default();
     for (event, progress) in due {
-        match fetch_local_sightings(server, event, &local_creators, connector.hub.now().0).await {
-            Ok(sightings) => {
-                state.sightings += import_sightings(connector, event, sightings).await?;
-                state.record_progress(vec![(
-                    event,
-                    SyncProgress { sightings_pulled_until: progress.listed, ..progress },
-                )])?;
-                failures.record_success();
-            }
-            Err(error) => failures.record_failure_or_abort(error)?,
+        let fetched = fetch_local_sightings(server, event, &local_creators, connector.hub.now().0).await;
+        if let Some(sightings) = failures.record(fetched)? {
+            state.sightings += import_sightings(connector, event, sightings).await?;
+            state
+                .record_progress(vec![(event, SyncProgress { sightings_pulled_until: progress.listed, ..progress })])?;
         }
     }
     Ok(())

@@ -5,7 +5,6 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use cresset_gateway::outbound::OutboundError;
@@ -19,7 +18,7 @@ use cresset_interop::misp::served::{Organisation, is_misp_uuid, portable_uuid};
 use cresset_misp_events::{Contribution, Creator, CustomCluster, Revision, forget_deleted};
 use cresset_protocol::diagnostic::Diagnostic;
 use cresset_protocol::domain;
-use cresset_protocol::ids::{HubId, ObjectUuid, ObjectVersion};
+use cresset_protocol::ids::{ObjectUuid, ObjectVersion};
 use data_encoding::HEXLOWER;
 
 use super::error::{FailureCounter, StageErrors};
@@ -53,10 +52,10 @@ pub(super) async fn pull_from_source(connector: &MispConnector, state: &mut Sync
     state.is_listed = true;
 
     let mut stages = StageErrors::default();
-    stages.defer_error_unless_throttled(fetch_and_publish_waiting_events(connector, &source, state).await)?;
-    stages.defer_error_unless_throttled(missing::check_and_withdraw_unlisted(connector, &source, state).await)?;
-    stages.defer_error_unless_throttled(proposals::pull(connector, &source, state).await)?;
-    stages.defer_error_unless_throttled(proposals::pull_and_share_proposals(connector, &source, state).await)?;
+    stages.record(fetch_and_publish_waiting_events(connector, &source, state).await)?;
+    stages.record(missing::check_and_withdraw_unlisted(connector, &source, state).await)?;
+    stages.record(proposals::pull(connector, &source, state).await)?;
+    stages.record(proposals::pull_and_share_proposals(connector, &source, state).await)?;
     stages.finish()
 }
 
@@ -104,23 +103,18 @@ async fn pull_event(
     failures: &mut FailureCounter,
 ) -> Result<PulledEvent> {
     let mut report = None;
-    let (outcome, detail) = match download_and_publish_event(connector, source, state, &event, &waiting, &mut report)
-        .await
-    {
-        Ok(outcome) => {
-            state.record_outcomes(vec![(event, build_pulled_entry(connector, &event, &waiting, outcome.clone())?)])?;
-            failures.record_success();
-            outcome
-        }
+    let pulled = download_and_publish_event(connector, source, state, &event, &waiting, &mut report).await;
+    let entry = match &pulled {
+        Ok(outcome) => build_pulled_entry(connector, &event, &waiting, outcome.clone())?,
+        // Reread the entry: the attempt may have recorded the server as the event's owner.
         Err(error) => {
-            // Reread the entry: the attempt may have recorded the server as the event's owner.
-            let current = state.get(&event).cloned().unwrap_or(waiting);
-            let message = error_message(&error);
-            state.record_outcomes(vec![(event, current.into_failed(SyncOutcome::Waiting, message.clone()))])?;
-            failures.record_failure_or_abort(error)?;
-            (SyncOutcome::Waiting, message)
+            state.get(&event).cloned().unwrap_or(waiting).into_failed(SyncOutcome::Waiting, error_message(error))
         }
     };
+    let (outcome, detail) =
+        pulled.as_ref().map_or_else(|error| (SyncOutcome::Waiting, error_message(error)), Clone::clone);
+    state.record_outcomes(vec![(event, entry)])?;
+    failures.record(pulled)?;
 
     Ok(report.unwrap_or_else(|| {
         let refused = (outcome != SyncOutcome::Unchanged).then_some(detail);
@@ -191,9 +185,13 @@ async fn queue_new_and_changed_events(
 
     let local_creators = source.fetch_local_creators(&connector.config).await?;
 
+    let is_local = |event: &RemoteIndexEntry| {
+        local_creators.as_ref().is_none_or(|local| event.creator.is_some_and(|creator| local.contains(&creator)))
+    };
+    let new = index.events.iter().filter(|event| is_local(event) && is_unprocessed_version(event, state));
+    let waiting = new.map(|event| (event.uuid, build_waiting_entry(event.timestamp, state.get(&event.uuid)))).collect();
     // The queue is bounded, so some events may be left out.
-    state.left_out =
-        state.record_outcomes(build_entries_for_new_versions(&index.events, local_creators.as_ref(), state))?;
+    state.left_out = state.record_outcomes(waiting)?;
 
     if connector.config.kind == MispSourceKind::Server {
         missing::record_unlisted_events(state, &index.events)?;
@@ -204,22 +202,6 @@ async fn queue_new_and_changed_events(
     let etag = if state.left_out == 0 { index.etag } else { None };
     state.set_cursor(PullCursor { etag, basis, ..state.cursor().clone() })?;
     Ok(())
-}
-
-/// Builds a waiting entry for each new or changed event of `creators`, or of anybody if that is `None`.
-fn build_entries_for_new_versions(
-    listed: &[RemoteIndexEntry],
-    creators: Option<&BTreeSet<ObjectUuid>>,
-    state: &SyncState,
-) -> Vec<(ObjectUuid, SyncEntry)> {
-    let mut entries = Vec::new();
-    for event in listed {
-        let is_local = creators.is_none_or(|local| event.creator.is_some_and(|creator| local.contains(&creator)));
-        if is_local && is_unprocessed_version(event, state) {
-            entries.push((event.uuid, build_waiting_entry(event.timestamp, state.get(&event.uuid))));
-        }
-    }
-    entries
 }
 
 /// Gives events that were pushed under a mapped UUID their own UUID back, so that they do not count as new.
@@ -306,15 +288,35 @@ async fn download_and_publish_event(
         return Ok(resolution);
     }
 
-    let document = match download_event(connector, source, event).await? {
-        ControlFlow::Continue(document) => document,
-        ControlFlow::Break(outcome) => return Ok(outcome),
+    let skip = |outcome, reason: &str| Ok((outcome, reason.to_owned()));
+    let mut document = match source.fetch_event(event).await {
+        Ok(Some(document)) => document,
+        Ok(None) => return skip(SyncOutcome::Gone, "the event is listed, but this API key cannot fetch it"),
+        Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
+            return skip(SyncOutcome::TooLarge, &error.to_string());
+        }
+        Err(error) => return Err(error),
     };
+    // The event is a hub's own MISP rendering of, say, a STIX bundle. Publishing it would duplicate the original.
+    if is_converted_copy(event, &document) {
+        return skip(SyncOutcome::NotOurs, "a hub converted this event from an object of another format");
+    }
+    // A server's event only names its custom clusters in tags, so fetch them separately.
+    if let PullSource::Server(server) = source {
+        document = fetch_and_embed_clusters(server, document, &host_organisation(&connector.hub)).await?;
+    }
 
     // Parsing shares a limit with clients' uploads. Take the permit only after the download, so that a slow server
     // cannot keep clients from writing.
     let _upload = connector.api.uploads.acquire().await.map_err(|_| ConnectorError::Stopped)?;
-    let contribution = match parse_event(connector, *event, document).await? {
+    let (default_creator, now) = (host_organisation(&connector.hub), connector.hub.now());
+    let (publisher, uuid) = (connector.publisher.clone(), *event);
+    let parse = move || {
+        // Deleted elements lose their content: other hubs learn that they are gone, not what they were.
+        let document = forget_deleted(publisher.normalise(document)?).map_err(PublishError::Parse)?;
+        Contribution::read(document, Creator::IfUnnamed(&default_creator), uuid, now).map_err(PublishError::Parse)
+    };
+    let contribution = match cresset_tasks::spawn_blocking(parse).await.map_err(|_| ConnectorError::Stopped)? {
         Ok(contribution) => contribution,
         Err(error) if error.is_transient() => return Err(ConnectorError::Paused(error.to_string())),
         Err(error) => return Ok((SyncOutcome::Unreadable, ServiceError::from(error).message)),
@@ -322,10 +324,10 @@ async fn download_and_publish_event(
 
     // The download must be the event that the index promised.
     if contribution.uuid != *event {
-        return Ok((SyncOutcome::Unreadable, "the server returned a different event".to_owned()));
+        return skip(SyncOutcome::Unreadable, "the server returned a different event");
     }
     if !contribution.is_published && connector.config.kind == MispSourceKind::Server {
-        return Ok((SyncOutcome::Gone, "it is not published any more".to_owned()));
+        return skip(SyncOutcome::Gone, "it is not published any more");
     }
 
     // Record this source as the event's owner, and publish it.
@@ -380,59 +382,6 @@ async fn claim_and_publish(
     Ok((outcome, detail))
 }
 
-/// Downloads an event from a MISP server or feed, with its custom clusters (descriptions of threat actors and the
-/// like). Returns `Continue` with the JSON, or `Break` with the reason why there is nothing to publish. An `Err`,
-/// such as a network failure, leaves the event to be retried.
-async fn download_event(
-    connector: &MispConnector,
-    source: &PullSource,
-    event: &ObjectUuid,
-) -> Result<ControlFlow<OutcomeWithReason, Vec<u8>>> {
-    let skip = |outcome, reason: &str| Ok(ControlFlow::Break((outcome, reason.to_owned())));
-
-    let document = match source.fetch_event(event).await {
-        Ok(Some(document)) => document,
-        Ok(None) => return skip(SyncOutcome::Gone, "the event is listed, but this API key cannot fetch it"),
-        Err(ConnectorError::Outbound(error @ OutboundError::TooLarge(_))) => {
-            return skip(SyncOutcome::TooLarge, &error.to_string());
-        }
-        Err(error) => return Err(error),
-    };
-
-    // The event is a hub's own MISP rendering of, say, a STIX bundle. Publishing it would duplicate the original.
-    if is_converted_copy(event, &document) {
-        return skip(SyncOutcome::NotOurs, "a hub converted this event from an object of another format");
-    }
-
-    // A server's event only names its custom clusters in tags, so fetch them separately.
-    let document = match source {
-        PullSource::Server(server) => {
-            fetch_and_embed_clusters(server, document, &host_organisation(&connector.hub)).await?
-        }
-        PullSource::Feed(_) => document,
-    };
-    Ok(ControlFlow::Continue(document))
-}
-
-/// Normalises and parses an event on a blocking thread. The outer error means that the thread has failed.
-async fn parse_event(
-    connector: &MispConnector,
-    event: ObjectUuid,
-    document: Vec<u8>,
-) -> Result<Result<Contribution, PublishError>> {
-    let default_creator = host_organisation(&connector.hub);
-    let now = connector.hub.now();
-    let publisher = connector.publisher.clone();
-
-    let parse = move || {
-        let document = publisher.normalise(document)?;
-        // Deleted elements lose their content: other hubs learn that they are gone, not what they were.
-        let document = forget_deleted(document).map_err(PublishError::Parse)?;
-        Contribution::read(document, Creator::IfUnnamed(&default_creator), event, now).map_err(PublishError::Parse)
-    };
-    cresset_tasks::spawn_blocking(parse).await.map_err(|_| ConnectorError::Stopped)
-}
-
 /// Returns an event's document. If it returns after a withdrawal, it gets a later version than the one MISP reuses.
 fn raise_version_if_withdrawn(connector: &MispConnector, event: Contribution, waiting: &SyncEntry) -> Result<Vec<u8>> {
     match compute_min_republish_version(connector, &event.uuid, waiting)? {
@@ -465,7 +414,9 @@ fn migrate_owner_and_precheck_pull(
     // An event that another hub has published belongs to that hub.
     let versions = connector.publisher.list_known_versions(&claim.object)?;
     if let Some(foreign) = versions.iter().find(|known| known.origin() != connector.hub.id()) {
-        return Ok(Some((SyncOutcome::NotOurs, describe_owning_hub(connector, &foreign.origin()))));
+        let owner =
+            connector.hub.membership().roster.hub(&foreign.origin()).map_or_default(|hub| hub.country.to_string());
+        return Ok(Some((SyncOutcome::NotOurs, format!("the hub of {owner} shares this event"))));
     }
 
     // The server has republished an event that this connector withdrew, so it must be fetched.
@@ -484,13 +435,6 @@ fn migrate_owner_and_precheck_pull(
         return Ok(Some((SyncOutcome::NotOurs, "somebody else published it through this hub and owns it".to_owned())));
     }
     Ok(None)
-}
-
-/// Tells the operator which other hub shares an event.
-fn describe_owning_hub(connector: &MispConnector, hub: &HubId) -> String {
-    let snapshot = connector.hub.membership();
-    let owner = snapshot.roster.hub(hub).map_or_default(|hub| hub.country.to_string());
-    format!("the hub of {owner} shares this event")
 }
 
 /// Whether this hub's `newest` version makes it needless to fetch the one that is `waiting`.

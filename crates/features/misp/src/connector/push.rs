@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cresset_hub::access::{ReadCheckpoint, Unavailability};
+use cresset_hub::access::ReadCheckpoint;
 use cresset_interop::in_seconds;
 use cresset_interop::misp::served::{ElementKind, Fields};
 use cresset_misp_events::{Annotation, lower_distribution};
@@ -40,56 +40,21 @@ pub(super) async fn push_to_server(
     if !is_full_push && !state.entries().any(|(_, entry)| entry.may_have_reached_server()) {
         return Ok(());
     }
-    // If nothing has changed, the server is not contacted.
-    let plan = plan_push_and_record_backlog(connector, state, is_full_push, retries).await?;
-    if plan.is_empty(state) {
-        return Ok(());
-    }
-    execute_push(connector, state, plan).await
-}
-
-/// What one push must send.
-struct PushPlan {
-    retractions: Vec<(ObjectUuid, Unavailability)>,
-    due: DueEvents,
-    visible: BTreeMap<ObjectUuid, EventFingerprint>,
-    /// Whether new events, sightings and annotations are sent too.
-    is_full_push: bool,
-}
-
-impl PushPlan {
-    fn is_empty(&self, state: &SyncState) -> bool {
-        let has_extras = self.is_full_push && has_sightings_or_context_to_push(state, &self.visible);
-        self.retractions.is_empty() && self.due.updates.is_empty() && self.due.offers.is_empty() && !has_extras
-    }
-}
-
-/// Works out what to retract, update and offer, without contacting the server.
-async fn plan_push_and_record_backlog(
-    connector: &MispConnector,
-    state: &mut SyncState,
-    is_full_push: bool,
-    retries: bool,
-) -> Result<PushPlan> {
     let candidates = PushCandidates::collect(connector, state, is_full_push).await?;
     // Save the backlog first, so that anything that fails or is deferred in this round is retried in the next.
     state.backlog = candidates.build_backlog(|event, fingerprint| match state.get(event) {
         Some(entry) if is_full_push || entry.progress().was_pushed => !is_up_to_date(entry, fingerprint),
         _ => is_full_push,
     });
-
     let PushCandidates { visible, hidden, has_waited_for_lost, .. } = candidates;
     let retractions = retraction::select_and_record_retractions(connector, state, hidden).await?;
-    let mut due = select_due_events(connector, state, &visible, retries, has_waited_for_lost);
-    if !is_full_push {
-        due.offers.clear();
-    }
-    Ok(PushPlan { retractions, due, visible, is_full_push })
-}
+    let DueEvents { updates, offers } = select_due_events(connector, state, &visible, retries, has_waited_for_lost);
 
-/// Sends what `plan` lists, stage by stage.
-async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: PushPlan) -> Result<()> {
-    let PushPlan { retractions, due: DueEvents { updates, offers }, visible, is_full_push } = plan;
+    // If nothing has changed, the server is not contacted.
+    let has_news = is_full_push && (!offers.is_empty() || has_sightings_or_context_to_push(state, &visible));
+    if retractions.is_empty() && updates.is_empty() && !has_news {
+        return Ok(());
+    }
     let server = MispServerClient::with_config(&connector.config)?;
     let capabilities = server.fetch_capabilities().await?;
     if !capabilities.can_sync {
@@ -99,18 +64,16 @@ async fn execute_push(connector: &MispConnector, state: &mut SyncState, plan: Pu
 
     // A stage that fails does not keep the later ones from running.
     let mut stages = StageErrors::default();
-    stages.defer_error_unless_throttled(retraction::retract_events(connector, &server, state, retractions).await)?;
-    stages.defer_error_unless_throttled(
+    stages.record(retraction::retract_events(connector, &server, state, retractions).await)?;
+    stages.record(
         push_events_and_record_outcomes(connector, &server, state, updates, &mut FailureCounter::default()).await,
     )?;
-    stages.defer_error_unless_throttled(offer_and_push_events(connector, &server, state, &offers).await)?;
-    if is_full_push && capabilities.can_push_sightings {
-        stages.defer_error_unless_throttled(proposals::push(connector, &server, state, &visible).await)?;
-    }
     if is_full_push {
-        stages.defer_error_unless_throttled(
-            push_clusters_and_annotations(connector, &server, &capabilities, state, &visible).await,
-        )?;
+        stages.record(offer_and_push_events(connector, &server, state, &offers).await)?;
+        if capabilities.can_push_sightings {
+            stages.record(proposals::push(connector, &server, state, &visible).await)?;
+        }
+        stages.record(push_clusters_and_annotations(connector, &server, &capabilities, state, &visible).await)?;
     }
     stages.finish()
 }
@@ -230,13 +193,8 @@ impl PushCandidates {
     async fn collect(connector: &MispConnector, state: &mut SyncState, has_offers: bool) -> Result<Self> {
         // A backlog that covers only pushed events is of no use to a round that also offers new ones.
         let backlog = state.backlog.take().filter(|backlog| backlog.has_offers || !has_offers);
-        let pushed = if has_offers {
-            None
-        } else {
-            Some(
-                state.entries().filter(|(_, entry)| entry.may_have_reached_server()).map(|(event, _)| *event).collect(),
-            )
-        };
+        let pushed = state.entries().filter(|(_, entry)| entry.may_have_reached_server()).map(|(event, _)| *event);
+        let pushed = (!has_offers).then_some(pushed).map(BTreeSet::from_iter);
 
         let read = connector.run_as_server_account(move |reader| {
             let (checkpoint, changed) =
@@ -251,13 +209,9 @@ impl PushCandidates {
         });
         let (checkpoint, visible, examined, has_waited_for_lost) = read.await?;
 
-        let mut hidden = Vec::new();
-        for (event, entry) in state.entries() {
-            let was_examined = examined.as_ref().is_none_or(|events| events.contains(event));
-            if entry.is_retractable() && was_examined && !visible.contains_key(event) {
-                hidden.push(*event);
-            }
-        }
+        let retractable = state.entries().filter(|(_, entry)| entry.is_retractable()).map(|(event, _)| *event);
+        let was_examined = |event: &ObjectUuid| examined.as_ref().is_none_or(|events| events.contains(event));
+        let hidden = retractable.filter(|event| was_examined(event) && !visible.contains_key(event)).collect();
 
         Ok(Self { hidden, visible, checkpoint, has_offers, has_waited_for_lost })
     }
@@ -314,12 +268,8 @@ async fn push_clusters_and_annotations(
         let is_empty = context.clusters.is_empty() && context.annotations.is_empty();
 
         // Only a success records the new digest, so a failed event is tried again in the next run.
-        match push_event_context(server, capabilities, &event, context).await {
-            Ok(()) => {
-                unsaved_progress.push((event, progress));
-                failures.record_success();
-            }
-            Err(error) => failures.record_failure_or_abort(error)?,
+        if failures.record(push_event_context(server, capabilities, &event, context).await)?.is_some() {
+            unsaved_progress.push((event, progress));
         }
 
         // Save progress after each real push. Events without context are saved in batches.

@@ -89,18 +89,14 @@ pub(super) async fn retract_events(
             Unavailability::Permanently => None,
         };
 
-        match empty_or_delete_event(server, &event, known.as_ref(), &previous).await {
-            Ok(entry) => {
-                state.record_outcomes(vec![(event, entry)])?;
-                failures.record_success();
-            }
-            Err(error) => {
-                // Keep the earlier outcome, and add the error and one more failed attempt.
-                let marks = Some(previous.progress().with_failed_update());
-                state.record_outcomes(vec![(event, SyncEntry { detail: error_message(&error), marks, ..previous })])?;
-                failures.record_failure_or_abort(error)?;
-            }
-        }
+        let retracted = empty_or_delete_event(server, &event, known.as_ref(), &previous).await;
+        // A failure keeps the earlier outcome, and adds the error and one more failed attempt.
+        let marks = Some(previous.progress().with_failed_update());
+        let entry = retracted
+            .as_ref()
+            .map_or_else(|error| SyncEntry { detail: error_message(error), marks, ..previous }, Clone::clone);
+        state.record_outcomes(vec![(event, entry)])?;
+        failures.record(retracted)?;
     }
 
     Ok(())
@@ -121,7 +117,7 @@ async fn empty_or_delete_event(
         // Delete first, because reading the copy can fail. The read then confirms the deletion.
         server.extract_permanent_refusal(server.delete_event(event).await).await?;
     }
-    let Some(remote) = server.fetch_remote_copy(event).await? else { return Ok(build_retracted_entry(previous)) };
+    let Some(mut remote) = server.fetch_remote_copy(event).await? else { return Ok(build_retracted_entry(previous)) };
 
     // The server's event may be an unrelated one with the same UUID, so leave it to the operator.
     if !was_added {
@@ -137,20 +133,7 @@ async fn empty_or_delete_event(
         return Ok(build_final_retraction_entry(&remote, known, previous));
     }
 
-    // The event is still there, by intent or because the server refused to delete it.
-    empty_remote_event(server, event, remote, known, previous).await
-}
-
-/// Strips an event on a MISP server of content that it may no longer have, while the event itself stays. Deletes
-/// the `known` elements (those that came from us; all, if `None`) from `remote`, the server's copy. Returns the
-/// sync record that follows `previous`, which says whether anything is left.
-async fn empty_remote_event(
-    server: &MispServerClient,
-    event: &ObjectUuid,
-    mut remote: RemoteCopy,
-    known: Option<&KnownElements>,
-    previous: &SyncEntry,
-) -> Result<SyncEntry> {
+    // The event is still there, by intent or because the server refused to delete it, so strip it of its content.
     let must_remove = &|element: &ObjectUuid| known.is_none_or(|known| known.contains(element));
 
     // Proposals (suggested changes) contain values too. Discard those for new attributes, though MISP only hides
