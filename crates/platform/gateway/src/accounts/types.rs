@@ -70,13 +70,13 @@ pub enum AccountRequest {
         #[serde(default, skip_serializing_if = "Not::not")]
         arrival_times: bool,
         /// The version in which TAXII serves all STIX objects.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         stix_version: Option<StixVersion>,
         /// Its language, as a tag such as `de`.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         language: Option<String>,
         /// Its time zone, such as `Europe/Vienna`.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         time_zone: Option<String>,
         /// Its subject at the identity provider in `[national.oidc]`.
         subject: Option<String>,
@@ -124,10 +124,10 @@ pub enum AccountRequest {
         /// Name or hexadecimal id.
         account: String,
         /// Its language, as a tag such as `de`.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         language: Option<String>,
         /// Its time zone, such as `Europe/Vienna`.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[serde(skip_serializing_if = "Option::is_none")]
         time_zone: Option<String>,
         /// Remove what is not given, instead of keeping it.
         #[serde(default)]
@@ -262,10 +262,10 @@ pub struct AccountList {
     /// The accounts.
     pub accounts: Vec<AccountSummary>,
     /// A new key. It is shown only this once.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
     /// The total number of matches, if a page was requested.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub total: Option<usize>,
 }
 
@@ -309,30 +309,30 @@ pub struct AccountSummary {
     #[serde(default, skip_serializing_if = "Not::not")]
     pub arrival_times: bool,
     /// The version in which TAXII serves all STIX objects.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub stix_version: Option<StixVersion>,
     /// Its language, as a tag such as `de`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub language: Option<String>,
     /// Its time zone, such as `Europe/Vienna`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<String>,
     /// Its subject at the identity provider.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
     /// When it was disabled, in POSIX seconds.
     pub disabled: Option<u64>,
     /// The address for notifications.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub email: Option<String>,
     /// How many assets its organisation has, if any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub assets: Option<usize>,
     /// Its last request; only in the operators' list.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_use: Option<LastUse>,
     /// The last request with a credential of it that was no longer valid; only in the operators' list.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_refused: Option<LastUse>,
 }
 
