@@ -326,31 +326,20 @@ impl StixReadSession<'_> {
             return Ok(*known);
         }
 
-        let owner = self.find_senior_publisher(id, &element, holders)?;
-        self.owners.insert(id.to_owned(), owner);
-        Ok(owner)
-    }
-
-    /// Returns the most senior publisher among `holders`. If they compete, the reader must see the id in its document.
-    fn find_senior_publisher(
-        &mut self,
-        id: &str,
-        element: &ObjectUuid,
-        holders: &[Rc<VisibleDocument>],
-    ) -> Result<Option<Owner>, StoreError> {
         let documents: Vec<_> = holders.iter().rev().map(|holder| holder.slot.document).collect();
-        let ranked = self.seniority.sort_owners_by_first_arrival(element, &documents)?;
-        let is_contested =
-            ranked.iter().any(|(_, publisher)| ranked.first().is_some_and(|(_, first)| first != publisher));
-
+        let ranked = self.seniority.sort_owners_by_first_arrival(&element, &documents)?;
+        let is_contested = ranked.array_windows().any(|[(_, one), (_, next)]| one != next);
+        let mut owner = None;
         for (document, publisher) in ranked.into_iter().take(COMPARED_MAX) {
             let Some(holder) = holders.iter().find(|holder| holder.slot.document == document) else { continue };
             // The index also finds documents in which the id is hidden from the reader.
             if !is_contested || self.document_contains_stix_id(holder, id)? {
-                return Ok(Some(publisher));
+                owner = Some(publisher);
+                break;
             }
         }
-        Ok(None)
+        self.owners.insert(id.to_owned(), owner);
+        Ok(owner)
     }
 
     fn partition_by_owner(

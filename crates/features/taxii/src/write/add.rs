@@ -4,7 +4,6 @@
 //! republishing).
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::rc::Rc;
 use std::sync::Arc;
 
 use cresset_gateway::accounts::Account;
@@ -21,9 +20,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
+use super::delete::StixIdAndVersion;
 use super::envelope::{Envelope, EnvelopeValidation, ObjectStatusDetail, PostedObject};
 use super::{BundleReleaseMode, DocumentOwnerRecord, DraftBundle, IntakeSteps, Result, StixVersionHash, TaxiiWriter};
-use crate::read::{OUTPUT, ServedStixObject, StixDocumentView, StixReadSession, VisibleDocument, to_search_term};
+use crate::read::{OUTPUT, ServedStixObject, StixDocumentView, StixReadSession, to_search_term};
 use crate::time::UnixMicros;
 
 /// Maximum documents searched, newest first, for an identical copy of an object.
@@ -137,13 +137,27 @@ impl TaxiiWriter {
         reader: &Reader<'_>,
         admission: &mut EnvelopeValidation<'_>,
     ) -> Result<()> {
+        let mut screening = self.publisher.suppressions().create_screener_unless_list_empty()?;
+        let destroyed = self.load_legacy_fingerprints()?;
         let mut causes = HashMap::new();
         let mut suspects = Vec::new();
-        for (object, cause) in admission.objects.iter().zip(self.find_suppression_causes(&admission.objects)?) {
-            let Some(cause) = cause else { continue };
+        // Never suppress definition objects, because every producer uses the same ones.
+        for object in admission.objects.iter().filter(|object| !is_marking_or_extension_definition(&object.detail.id)) {
+            let cause = if !destroyed.is_empty() && destroyed.contains(&hash_stix_version(object.json)) {
+                DESTROYED.to_owned()
+            } else if let Some(screening) = &mut screening
+// An invalid object fails later, with its own message.
+&& let Ok(part) = StixFormat.parse(object.json.as_bytes())
+&& let Some(cause) = screening.find_part_suppression_cause(&part)?
+            {
+                cause.format_with_remedy()
+            } else {
+                continue;
+            };
             causes.insert(object.json, cause);
             suspects.push(object.clone());
         }
+        drop(screening);
         if suspects.is_empty() {
             return Ok(());
         }
@@ -169,13 +183,10 @@ impl TaxiiWriter {
         let mut known = Vec::new();
         let mut changed = BTreeSet::new();
         for (object, status) in objects.iter().zip(&statuses) {
-            match status {
-                PostedStatus::Known => known.push(object.detail.clone()),
-                PostedStatus::New => added.push(object.detail.clone()),
-                PostedStatus::Changed => {
-                    added.push(object.detail.clone());
-                    changed.insert(object.detail.id.as_str());
-                }
+            let list = if *status == PostedStatus::Known { &mut known } else { &mut added };
+            list.push(object.detail.clone());
+            if *status == PostedStatus::Changed {
+                changed.insert(object.detail.id.as_str());
             }
         }
 
@@ -261,30 +272,20 @@ impl TaxiiWriter {
             let holders =
                 if object.may_be_stored { documents_by_object.next().unwrap_or_default() } else { Vec::new() };
 
-            statuses.push(classify_object_against_stored_copies(&mut session, object, &holders, is_labelled)?);
+            let mut status = PostedStatus::New;
+            for holder in holders.iter().take(COMPARED_MAX) {
+                let Some(document) = session.open_document(holder)? else { continue };
+                if has_identical_copy(&document, object, is_labelled) {
+                    status = PostedStatus::Known;
+                    break;
+                }
+                if document.find_versions(&object.detail.id).next().is_some() {
+                    status = PostedStatus::Changed;
+                }
+            }
+            statuses.push(status);
         }
         Ok(statuses)
-    }
-
-    /// For each object, why it must not be published again.
-    fn find_suppression_causes(&self, objects: &[PostedObject<'_>]) -> Result<Vec<Option<String>>, StoreError> {
-        let mut screening = self.publisher.suppressions().create_screener_unless_list_empty()?;
-        let destroyed = self.load_legacy_fingerprints()?;
-        let cause = |object: &PostedObject<'_>| {
-            // Never suppress definition objects, because every producer uses the same ones.
-            if is_marking_or_extension_definition(&object.detail.id) {
-                return Ok(None);
-            }
-            if !destroyed.is_empty() && destroyed.contains(&hash_stix_version(object.json)) {
-                return Ok(Some(DESTROYED.to_owned()));
-            }
-
-            let Some(screening) = screening.as_mut() else { return Ok(None) };
-            // An invalid object fails later, with its own message.
-            let Ok(part) = StixFormat.parse(object.json.as_bytes()) else { return Ok(None) };
-            Ok(screening.find_part_suppression_cause(&part)?.map(|cause| cause.format_with_remedy()))
-        };
-        objects.iter().map(cause).collect()
     }
 
     /// Fingerprints that release 0.2.0 recorded for documents since destroyed, which the suppression list cannot read.
@@ -442,26 +443,6 @@ fn is_same_object(posted: &str, stored: &str, is_labelled: bool) -> bool {
     posted == stored
 }
 
-/// Compares a posted object with its copies in `holders`, the stored documents that may have its id.
-fn classify_object_against_stored_copies(
-    session: &mut StixReadSession<'_>,
-    object: &PostedObject<'_>,
-    holders: &[Rc<VisibleDocument>],
-    is_labelled: bool,
-) -> Result<PostedStatus, StoreError> {
-    let mut status = PostedStatus::New;
-    for holder in holders.iter().take(COMPARED_MAX) {
-        let Some(document) = session.open_document(holder)? else { continue };
-        if has_identical_copy(&document, object, is_labelled) {
-            return Ok(PostedStatus::Known);
-        }
-        if document.find_versions(&object.detail.id).next().is_some() {
-            status = PostedStatus::Changed;
-        }
-    }
-    Ok(status)
-}
-
 /// The new objects, plus the known objects that restrict them and everything these refer to. A marking depends on definitions,
 /// relationship endpoints, containers and victims.
 fn select_new_with_context<'e>(objects: &[PostedObject<'e>], statuses: &[PostedStatus]) -> Vec<&'e str> {
@@ -480,54 +461,28 @@ fn select_new_with_context<'e>(objects: &[PostedObject<'e>], statuses: &[PostedS
         }
     }
 
-    add_restricting_objects(objects, restrictors, &mut selected);
-    add_referenced_objects(objects, known, &mut selected);
+    select_linked_objects(objects, &mut selected, |object| restrictors.remove(&object.detail.id).unwrap_or_default());
+    select_linked_objects(objects, &mut selected, |object| {
+        if known.is_empty() {
+            return Vec::new();
+        }
+        // Write the JSON anew, because an escape sequence could hide an id from a search of the text.
+        let json =
+            serde_json::from_str::<Value>(object.json).map_or_else(|_| object.json.to_owned(), |json| json.to_string());
+        json.split('"').filter_map(|text| known.remove(text)).flatten().collect()
+    });
     selected.into_iter().filter_map(|position| Some(objects.get(position)?.json)).collect()
 }
 
-/// Adds the known objects that restrict a selected one, directly or through others.
-fn add_restricting_objects(
+/// Adds the positions that `linked` returns for a selected object, directly or through others.
+fn select_linked_objects(
     objects: &[PostedObject<'_>],
-    mut restrictors: HashMap<String, Vec<usize>>,
     selected: &mut BTreeSet<usize>,
+    mut linked: impl FnMut(&PostedObject<'_>) -> Vec<usize>,
 ) {
-    let mut to_visit: Vec<usize> = selected.iter().copied().collect();
-    while let Some(position) = to_visit.pop()
-        && let Some(object) = objects.get(position)
-    {
-        for restrictor in restrictors.remove(&object.detail.id).unwrap_or_default() {
-            if selected.insert(restrictor) {
-                to_visit.push(restrictor);
-            }
-        }
-    }
-}
-
-/// Adds the known objects whose id occurs as a string in a selected one.
-fn add_referenced_objects(
-    objects: &[PostedObject<'_>],
-    mut known: HashMap<&str, Vec<usize>>,
-    selected: &mut BTreeSet<usize>,
-) {
-    let mut to_visit: Vec<usize> = selected.iter().copied().collect();
-    while !known.is_empty()
-        && let Some(position) = to_visit.pop()
-        && let Some(object) = objects.get(position)
-    {
-        let json = normalise_json(object.json);
-        for referenced in json.split('"').filter_map(|text| known.remove(text)).flatten() {
-            if selected.insert(referenced) {
-                to_visit.push(referenced);
-            }
-        }
-    }
-}
-
-/// Writes the JSON anew, because an escape sequence could hide an id from a search of the text.
-fn normalise_json(json: &str) -> String {
-    match serde_json::from_str::<Value>(json) {
-        Ok(value) => value.to_string(),
-        Err(_) => json.to_owned(),
+    let mut to_visit = Vec::from_iter(selected.iter().copied());
+    while let Some(object) = to_visit.pop().and_then(|position| objects.get(position)) {
+        to_visit.extend(linked(object).into_iter().filter(|position| selected.insert(*position)));
     }
 }
 
@@ -553,12 +508,7 @@ fn extract_restricted_ids(json: &str) -> Vec<String> {
 const DESTROYED: &str = "this version was withdrawn; send one with a later `modified` if it is to be shared again";
 
 fn hash_stix_version(json: &str) -> StixVersionHash {
-    #[derive(Default, serde::Deserialize)]
-    struct StixIdAndModified {
-        id: String,
-        modified: Option<String>,
-    }
-    let StixIdAndModified { id, modified } = serde_json::from_str(json).unwrap_or_default();
+    let StixIdAndVersion { id, modified, .. } = serde_json::from_str(json).unwrap_or_default();
     Uuid::new_v5(&Uuid::NAMESPACE_URL, (id + &modified.unwrap_or_default()).as_bytes()).into_bytes()
 }
 

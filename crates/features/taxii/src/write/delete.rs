@@ -53,10 +53,10 @@ impl Successors<'_> {
     }
 }
 
-#[derive(serde::Deserialize)]
-struct StixIdAndVersion {
-    id: String,
-    modified: Option<String>,
+#[derive(Default, serde::Deserialize)]
+pub(super) struct StixIdAndVersion {
+    pub(super) id: String,
+    pub(super) modified: Option<String>,
     created: Option<String>,
 }
 

@@ -23,7 +23,7 @@ pub(crate) struct ObjectStatusDetail {
     /// Its `modified` or `created`, or else the time of the request.
     pub(super) version: String,
     /// The reason for a failure, or a warning for the author.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) message: Option<String>,
 }
 

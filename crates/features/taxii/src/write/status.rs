@@ -47,14 +47,6 @@ pub(crate) struct StatusResource {
     x_cresset_object: Option<String>,
 }
 
-/// What has become of the document with a request's new objects.
-enum DocumentState {
-    InReview,
-    Waiting,
-    Published,
-    Discarded,
-}
-
 /// The statuses of recent requests. Only the account that made a request can read its status.
 pub(crate) struct TaxiiStatusStore {
     context: GatewayContext,
@@ -111,16 +103,16 @@ impl TaxiiStatusStore {
         // The new objects were stored as one document, so they all go into the same list, depending on where it is
         // now.
         if let Some(uuid) = document.as_deref().and_then(|text| ObjectUuid::parse_hyphenated(text).ok()) {
-            let (list, message) = match self.find_document_state(uuid)? {
-                DocumentState::InReview => {
-                    (&mut pendings, Some("The object waits for review by an operator of this hub."))
-                }
-                DocumentState::Waiting => (
-                    &mut pendings,
-                    Some("The object waits at this hub, for its hold window, an approval or a signature."),
-                ),
-                DocumentState::Published => (&mut successes, note.as_deref()),
-                DocumentState::Discarded => (&mut failures, Some("An operator of this hub refused or cancelled it.")),
+            // Check in the order in which a document moves, so that a concurrent move is not missed.
+            let publisher = &self.context.publisher;
+            let (list, message) = if !publisher.review().find_contributions(&uuid)?.is_empty() {
+                (&mut pendings, Some("The object waits for review by an operator of this hub."))
+            } else if publisher.review().find_unsent(&uuid)?.is_some() {
+                (&mut pendings, Some("The object waits at this hub, for its hold window, an approval or a signature."))
+            } else if !publisher.list_known_versions(&uuid)?.is_empty() {
+                (&mut successes, note.as_deref())
+            } else {
+                (&mut failures, Some("An operator of this hub refused or cancelled it."))
             };
             for detail in added {
                 list.push(ObjectStatusDetail { message: message.map(str::to_owned), ..detail });
@@ -142,18 +134,5 @@ impl TaxiiStatusStore {
             // Our extension to TAXII: the UUID under which operators find the document.
             x_cresset_object: document,
         })
-    }
-
-    /// Checks the states in the order in which a document passes through them, so that a concurrent move is not missed.
-    fn find_document_state(&self, uuid: ObjectUuid) -> Result<DocumentState> {
-        if !self.context.publisher.review().find_contributions(&uuid)?.is_empty() {
-            return Ok(DocumentState::InReview);
-        }
-
-        let is_held = self.context.publisher.review().find_unsent(&uuid)?.is_some();
-        if !is_held && !self.context.publisher.list_known_versions(&uuid)?.is_empty() {
-            return Ok(DocumentState::Published);
-        }
-        Ok(if is_held { DocumentState::Waiting } else { DocumentState::Discarded })
     }
 }
