@@ -68,10 +68,8 @@ pub(crate) async fn serve_events_page(
     options: Result<Query<CollectEventsParams>, QueryRejection>,
 ) -> Result<Response, HttpError> {
     let Query(options) = options.map_err(|error| HttpError::bad_request(error.body_text()))?;
-    let consumer = match &options.consumer {
-        Some(name) => Some(Consumer::new(&context.storage, caller.id, name)?),
-        None => None,
-    };
+    let consumer =
+        options.consumer.as_ref().map(|name| Consumer::new(&context.storage, caller.id, name)).transpose()?;
 
     // The time is padded, so that it does not reveal how much policy has hidden.
     let started = Instant::now();
@@ -83,11 +81,6 @@ pub(crate) async fn serve_events_page(
     let (page, progress, consumer) = read_as_caller(&access, caller, OUTPUT, read).await?;
     pad_search_latency(started).await;
 
-    Ok(respond_then_save_progress(page, consumer, progress))
-}
-
-/// Responds with a page of events. The progress of a named consumer is saved only once the body has been sent.
-fn respond_then_save_progress(page: IntelMqPage, consumer: Option<Consumer>, progress: ConsumerProgress) -> Response {
     let headers = [
         ("content-type", "application/x-ndjson".to_owned()),
         ("cache-control", "no-store".to_owned()),
@@ -95,13 +88,9 @@ fn respond_then_save_progress(page: IntelMqPage, consumer: Option<Consumer>, pro
         ("x-more", page.has_more.to_string()),
         ("x-skipped-elements-count", page.skipped.to_string()),
     ];
-    let Some(consumer) = consumer else {
-        return (headers, page.text).into_response();
-    };
-
+    let Some(consumer) = consumer else { return Ok((headers, page.text).into_response()) };
     let memory = StreamingBodyMarker(page.text.len());
-    let body = stream_then_save_progress(page.text.into(), consumer, progress);
-    (headers, Extension(memory), body).into_response()
+    Ok((headers, Extension(memory), stream_then_save_progress(page.text.into(), consumer, progress)).into_response())
 }
 
 /// Reads the next page of events for a polling IntelMQ client, and returns it with the progress to save once it has
@@ -117,14 +106,16 @@ fn read_page(
     if !(1..=LIMIT_MAX).contains(&limit) {
         return Err(HttpError::bad_request(format!("`limit` must be between 1 and {LIMIT_MAX}.")));
     }
-    let pager = build_pager(context, reader, options)?;
-    let stored = match consumer {
-        Some(consumer) => consumer.load_progress()?,
-        None => None,
-    };
+    let now = context.hub.now().0;
+    let last = options.last.as_deref().map(duration::parse_seconds).transpose().map_err(HttpError::bad_request)?;
+    let min_score =
+        options.min_score.as_deref().map(detection::parse_min_score).transpose().map_err(HttpError::bad_request)?;
+    let detector = IndicatorAssessor::for_use(reader, &context.sightings, Use::Block, min_score)?;
+    let pager = IntelMqPager { context, reader, detector, since: last.map_or(0, |last| now.saturating_sub(last)), now };
+    let stored = consumer.map_or(Ok(None), Consumer::load_progress)?;
 
     // Indicators that have become valid since they were deferred go first.
-    let deferred_before = list_deferred_indicators(stored.as_ref());
+    let deferred_before = stored.as_ref().map_or_default(|stored| stored.deferred.1.clone());
     let due = pager.read_due_events(&deferred_before, limit)?;
 
     // New events fill the rest of the page. A cursor in the request overrides the stored one.
@@ -134,45 +125,27 @@ fn read_page(
     page.text.insert_str(0, &due.text);
     page.has_more |= due.has_more;
 
+    page.deferred.extend(due.deferred);
+    if page.deferred.len() > DEFERRED_MAX {
+        tracing::warn!(
+            "an IntelMQ consumer has over {DEFERRED_MAX} deferred objects; dropping those that become valid last"
+        );
+    }
+
     // Record where this page began and ended, so that the next request can repeat it or go on.
-    let deferred_after = merge_and_cap_deferred_indicators(due.deferred, &mut page.deferred);
     let progress = ConsumerProgress {
         previous: (cursor, page.events),
         next: page.next.to_string(),
-        deferred: (deferred_before, deferred_after),
+        deferred: (deferred_before, page.deferred.iter().copied().take(DEFERRED_MAX).collect()),
     };
 
     // A collector acknowledges nothing, so it may have lost the previous page.
-    if let Some(resumed) = &resumed {
-        page.text.insert_str(0, &repeat_previous_page(&pager, resumed, limit)?);
+    if let Some(ConsumerProgress { previous: (cursor, events), deferred: (before, after), .. }) = &resumed {
+        let previous = if *events > 0 { read_at_cursor(&pager, cursor, *events)? } else { None };
+        let due = pager.read_due_events(&(before - after), limit)?;
+        page.text.insert_str(0, &(due.text + &previous.unwrap_or_default().text));
     }
     Ok((page, progress))
-}
-
-/// Returns the indicators that were still deferred after the consumer's last page.
-fn list_deferred_indicators(progress: Option<&ConsumerProgress>) -> BTreeSet<DeferredIndicator> {
-    match progress {
-        Some(ConsumerProgress { deferred: (_, latest), .. }) => latest.clone(),
-        None => BTreeSet::new(),
-    }
-}
-
-/// Creates a pager that applies the request's `last` and `min_score`.
-fn build_pager<'a>(
-    context: &'a GatewayContext,
-    reader: &'a Reader<'a>,
-    options: &CollectEventsParams,
-) -> Result<IntelMqPager<'a>, HttpError> {
-    let now = context.hub.now().0;
-    let since = match &options.last {
-        Some(span) => now.saturating_sub(duration::parse_seconds(span).map_err(HttpError::bad_request)?),
-        None => 0,
-    };
-    let min_score = options.min_score.as_deref().map(detection::parse_min_score);
-    let min_score = min_score.transpose().map_err(HttpError::bad_request)?;
-
-    let detector = IndicatorAssessor::for_use(reader, &context.sightings, Use::Block, min_score)?;
-    Ok(IntelMqPager { context, reader, detector, since, now })
 }
 
 /// Reads from the requested cursor, the stored one or the start. Returns the cursor that was used, and the page.
@@ -193,44 +166,13 @@ fn read_new_events(
         page = read_at_cursor(pager, cursor, limit)?;
     }
 
-    match page {
-        Some(page) => Ok((cursor.clone(), page)),
-        None => Err(HttpError::bad_request("The cursor is invalid, or from before a restore: start again without it.")),
-    }
+    let invalid = || HttpError::bad_request("The cursor is invalid, or from before a restore: start again without it.");
+    Ok((cursor.clone(), page.ok_or_else(invalid)?))
 }
 
 /// Returns `None` if the cursor is malformed or no longer valid.
 fn read_at_cursor(pager: &IntelMqPager<'_>, cursor: &str, limit: usize) -> Result<Option<IntelMqPage>, HttpError> {
-    match cursor.parse::<EventStreamPosition>() {
-        Ok(position) => pager.read_page(&position, limit),
-        Err(()) => Ok(None),
-    }
-}
-
-/// Moves `new` into `deferred`, and keeps the entries that become valid first.
-fn merge_and_cap_deferred_indicators(
-    mut deferred: BTreeSet<DeferredIndicator>,
-    new: &mut BTreeSet<DeferredIndicator>,
-) -> BTreeSet<DeferredIndicator> {
-    deferred.append(new);
-    if deferred.len() > DEFERRED_MAX {
-        tracing::warn!(
-            "an IntelMQ consumer has over {DEFERRED_MAX} deferred objects; dropping those that become valid last"
-        );
-    }
-    deferred.into_iter().take(DEFERRED_MAX).collect()
-}
-
-/// Renders the events of the consumer's previous response again.
-fn repeat_previous_page(
-    pager: &IntelMqPager<'_>,
-    progress: &ConsumerProgress,
-    limit: usize,
-) -> Result<String, HttpError> {
-    let ConsumerProgress { previous: (cursor, events), deferred: (before, after), .. } = progress;
-    let page = if *events > 0 { read_at_cursor(pager, cursor, *events)? } else { None };
-    let due = pager.read_due_events(&(before - after), limit)?;
-    Ok(due.text + &page.unwrap_or_default().text)
+    cursor.parse().map_or(Ok(None), |position| pager.read_page(&position, limit))
 }
 
 /// Builds a body that saves the consumer's progress after the last chunk, so a disconnected client does not advance.

@@ -118,8 +118,11 @@ pub(crate) async fn accept_posted_events(
     // permission.
     let Query(SubmitEventsParams { route_victims }) =
         options.map_err(|error| HttpError::bad_request(error.body_text()))?;
-    if route_victims {
-        check_may_forward_victim_events(&caller)?;
+    let is_own_organisation = matches!(caller.kind, ClientKind::Organisation | ClientKind::Person);
+    if route_victims && !(caller.publishes && is_own_organisation) {
+        return Err(HttpError::forbidden(
+            "Only publishing accounts of the hub's own organisation may route victim events to other countries.",
+        ));
     }
 
     let body = read_body(body, BODY_BYTES_MAX).await?;
@@ -135,17 +138,6 @@ pub(crate) async fn accept_posted_events(
 
     // Only "202 Accepted", because the events are published later.
     Ok((StatusCode::ACCEPTED, Json(receipt)))
-}
-
-/// Checks that the caller may send events about victims to the hubs of their countries.
-fn check_may_forward_victim_events(caller: &Caller) -> Result<(), HttpError> {
-    let is_own_organisation = matches!(caller.kind, ClientKind::Organisation | ClientKind::Person);
-    if caller.publishes && is_own_organisation {
-        return Ok(());
-    }
-    Err(HttpError::forbidden(
-        "Only publishing accounts of the hub's own organisation may route victim events to other countries.",
-    ))
 }
 
 impl EventIntake {
@@ -176,7 +168,13 @@ impl EventIntake {
         receipt.errors.sort_by_key(|error| error.event);
         if chunks.is_empty() {
             // Nothing is left to store. That is a success only if every event had been shared already.
-            return receipt.require_all_skipped();
+            return match receipt.errors.first() {
+                Some(InvalidEventReport { event, line, cause }) => {
+                    Err(HttpError::bad_request(format!("Event {event} in line {line} is invalid: {cause}.")))
+                }
+                None if receipt.skipped == 0 => Err(HttpError::bad_request("The request has no event.")),
+                None => Ok(receipt),
+            };
         }
 
         // Acknowledge the events only once they are on disk.
@@ -200,7 +198,10 @@ impl EventIntake {
                 let mut valid = Vec::with_capacity(run.len());
                 filter_publishable_events_by_bisection(&group, run, &mut screening, &mut valid, receipt)?;
                 if !valid.is_empty() {
-                    receipt.record_accepted(&group, valid.len());
+                    receipt.accepted += valid.len();
+                    if group.notify.is_some() {
+                        receipt.routed += valid.len();
+                    }
                     chunks.push((group.clone(), valid.len(), valid.join(",")));
                 }
             }
@@ -262,25 +263,6 @@ impl SubmitEventsResponse {
         if self.errors.len() < LISTED_MAX {
             self.errors.push(InvalidEventReport { event, line, cause });
         }
-    }
-
-    /// Counts accepted events, also as routed if their group notifies another country.
-    fn record_accepted(&mut self, group: &BatchGroupKey, count: usize) {
-        self.accepted += count;
-        if group.notify.is_some() {
-            self.routed += count;
-        }
-    }
-
-    /// Lets a request with nothing to store succeed only if all its events were skipped as already shared.
-    fn require_all_skipped(self) -> Result<Self, HttpError> {
-        if let Some(InvalidEventReport { event, line, cause }) = self.errors.first() {
-            return Err(HttpError::bad_request(format!("Event {event} in line {line} is invalid: {cause}.")));
-        }
-        if self.skipped == 0 {
-            return Err(HttpError::bad_request("The request has no event."));
-        }
-        Ok(self)
     }
 }
 

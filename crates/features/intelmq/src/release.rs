@@ -126,42 +126,29 @@ impl SpoolPublisher {
         }
 
         // Combine the events into one document, and free their memory before the slow steps.
-        let batch = build_batch_metadata(seal);
+        let BatchGroupKey { feed, notify, .. } = seal.group.clone();
+        // TLP:AMBER lets the receiving hub pass the notification on to the victim.
+        let default_tlp = notify.map(|_| Tlp::Amber);
+        let batch = Batch { uuid: seal.uuid, timestamp: Some(seal.time.0), feed, default_tlp, notify };
         let document = Arc::new(batch.write(&events).into_bytes());
         drop(events);
 
         // The account's permissions may have changed since it posted the events.
         let account = self.resolve_account(&seal.group);
-        if self.try_publish(&account, &batch, &document).await? {
-            return Ok(());
+        if account.publishes && account.is_enabled() {
+            match self.publish(&account, &batch, document.clone()).await {
+                // A retry would fail too, and the events are already acknowledged, so submit them for review.
+                Err(error) if error.kind == ErrorKind::Invalid && self.context.publisher.check_ready().is_ok() => {
+                    tracing::warn!(%error, "IntelMQ events were refused and wait in `cresset review contribution list`");
+                }
+                outcome => return outcome,
+            }
         }
 
         // It could not be published directly, so leave it to an operator.
         let new =
             account.describe_contribution(INTELMQ_MEDIA_TYPE, (seal.uuid, ObjectVersion(seal.time.0)), batch.title());
         block_in_place(|| self.context.publisher.submit_contribution(new, &document)).map(drop)
-    }
-
-    /// Publishes a batch. Returns `false` if it needs review, because the account or the content does not qualify.
-    async fn try_publish(
-        &self,
-        account: &Account,
-        batch: &Batch,
-        document: &Arc<Vec<u8>>,
-    ) -> Result<bool, ServiceError> {
-        if !account.publishes || !account.is_enabled() {
-            return Ok(false);
-        }
-
-        match self.publish(account, batch, document.clone()).await {
-            Ok(()) => Ok(true),
-            // A retry would fail too, and the events are already acknowledged, so submit them for review.
-            Err(error) if error.kind == ErrorKind::Invalid && self.context.publisher.check_ready().is_ok() => {
-                tracing::warn!(%error, "IntelMQ events were refused and wait in `cresset review contribution list`");
-                Ok(false)
-            }
-            Err(error) => Err(error),
-        }
     }
 
     async fn publish(&self, account: &Account, batch: &Batch, native: Arc<Vec<u8>>) -> Result<(), ServiceError> {
@@ -214,14 +201,6 @@ impl SpoolPublisher {
         let removed = || Account { id: group.account, ..Account::for_connector("", organisation) };
         self.context.accounts.snapshot().get(&group.account).map_or_else(removed, |known| Account::clone(known))
     }
-}
-
-/// Builds the metadata with which a sealed batch is published.
-fn build_batch_metadata(seal: &SealedEventBatch) -> Batch {
-    let BatchGroupKey { feed, notify, .. } = seal.group.clone();
-    // TLP:AMBER lets the receiving hub pass the notification on to the victim.
-    let default_tlp = notify.map(|_| Tlp::Amber);
-    Batch { uuid: seal.uuid, timestamp: Some(seal.time.0), feed, default_tlp, notify }
 }
 
 /// How long a new batch collects further events after its first one.

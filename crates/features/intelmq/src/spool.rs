@@ -150,30 +150,18 @@ impl Spool {
         now: UnixSeconds,
         choose: impl FnOnce(Vec<WaitingGroup<'_>>) -> Option<BatchGroupKey>,
     ) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
-        self.with_index(|index| match choose(index.list_waiting_groups()) {
-            Some(group) => self.seal_oldest_chunks(index, group, now),
-            None => Ok(None),
+        self.with_index(|index| {
+            let Some(group) = choose(index.list_waiting_groups()) else { return Ok(None) };
+            let Some(open) = index.open.get_mut(&group) else { return Ok(None) };
+            let chunks = open.select_chunks_for_batch();
+            let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
+            let seal = SealedEventBatch { group, uuid, time: now, chunks, is_delivered: false };
+            let number = self.stored.push_entry(&codec::encode(&SpoolRecord::Seal(seal.clone())))?;
+            open.remove_oldest(seal.chunks.len());
+            index.open.retain(|_, open| !open.chunks.is_empty());
+            index.sealed.insert(number, seal.clone());
+            Ok(Some((number, seal)))
         })?
-    }
-
-    /// Stores a new batch of the oldest chunks of `group`, and updates the index.
-    fn seal_oldest_chunks(
-        &self,
-        index: &mut SpoolIndex,
-        group: BatchGroupKey,
-        now: UnixSeconds,
-    ) -> Result<Option<(QueueNumber, SealedEventBatch)>, StoreError> {
-        let Some(open) = index.open.get_mut(&group) else { return Ok(None) };
-
-        let chunks = open.select_chunks_for_batch();
-        let uuid = ObjectUuid(uuid::Uuid::new_v4().into_bytes());
-        let seal = SealedEventBatch { group, uuid, time: now, chunks, is_delivered: false };
-        let number = self.stored.push_entry(&codec::encode(&SpoolRecord::Seal(seal.clone())))?;
-
-        open.remove_oldest(seal.chunks.len());
-        index.open.retain(|_, open| !open.chunks.is_empty());
-        index.sealed.insert(number, seal.clone());
-        Ok(Some((number, seal)))
     }
 
     /// Returns a batch's events as comma-separated JSON.
