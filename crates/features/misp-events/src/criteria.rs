@@ -339,6 +339,7 @@ impl TagCriteria {
     }
 }
 
+const VALUE: [&str; 2] = ["value", "attribute"];
 /// Aliases of the parameter that searches all text fields.
 const ANYWHERE: [&str; 4] = ["searchall", "quickFilter", "quickfilter", "all"];
 
@@ -371,28 +372,6 @@ struct AttributeCriteria {
     last_seen: TimeFilter,
 }
 
-/// The filters on an attribute's value and on all of its texts.
-struct TextFilters {
-    value: Option<FilterTerms>,
-    anywhere: Option<FilterTerms>,
-}
-
-impl TextFilters {
-    fn read(query: &Fields, value_mode: MatchMode) -> Result<Self, CriteriaError> {
-        const VALUE: [&str; 2] = ["value", "attribute"];
-        let value = read_terms(query, &VALUE, value_mode)?;
-
-        // If `searchall` is a flag beside `value`, the value may occur in any text field.
-        if is_true(query.get("searchall")) && value.is_some() {
-            return Ok(Self { value: None, anywhere: read_terms(query, &VALUE, MatchMode::ObservableOrPart)? });
-        }
-
-        let enabled: Vec<&str> =
-            ANYWHERE.into_iter().filter(|name| query.get(*name).is_some_and(is_parameter_enabled)).collect();
-        Ok(Self { value, anywhere: read_terms(query, &enabled, MatchMode::ObservableOrPart)? })
-    }
-}
-
 impl AttributeCriteria {
     /// Reads those parameters of a MISP search that filter attributes and objects, such as `type=domain`. `scope`
     /// says what the search returns, for example events or attributes, and `value_mode` how values are compared.
@@ -400,7 +379,15 @@ impl AttributeCriteria {
     fn read(query: &Fields, scope: RestSearchScope, value_mode: MatchMode, now: u64) -> Result<Self, CriteriaError> {
         let exact_terms = |name: &str| read_terms(query, &[name], MatchMode::Whole);
         let time_range = |name: &str| TimeFilter::read(query, &[name], now);
-        let TextFilters { value, anywhere } = TextFilters::read(query, value_mode)?;
+        let mut value = read_terms(query, &VALUE, value_mode)?;
+        let mut anywhere =
+            Vec::from_iter(ANYWHERE.into_iter().filter(|name| query.get(*name).is_some_and(is_parameter_enabled)));
+        // If `searchall` is a flag beside `value`, the value may occur in any text field.
+        if is_true(query.get("searchall")) && value.is_some() {
+            value = None;
+            anywhere = VALUE.into();
+        }
+        let anywhere = read_terms(query, &anywhere, MatchMode::ObservableOrPart)?;
 
         Ok(Self {
             scope,

@@ -55,10 +55,8 @@ impl SightingCriteria {
         let from = TimeFilter::read(query, &["from", "last"], now)?;
         let to = TimeFilter::read(query, &["to"], now)?;
         let beginning = from.from.unwrap_or(now.saturating_sub(DAYS * 86_400));
-        let subjects = match find_parameter(query, &["uuid", "id"]) {
-            Some((_, value)) => Some(parse_ids_or_uuids(value)?),
-            None => None,
-        };
+        let subjects =
+            find_parameter(query, &["uuid", "id"]).map(|(_, value)| parse_ids_or_uuids(value)).transpose()?;
 
         Ok(Self {
             subjects,
