@@ -27,7 +27,7 @@ use uuid::Uuid;
 use timeline::Timeline;
 
 pub(crate) use self::page::{CollectionPage, PagedObject};
-pub(crate) use copies::{StixReadSession, VisibleDocument};
+pub(crate) use copies::StixReadSession;
 pub(crate) use document::{ServedStixObject, StixDocumentView, parse_stix_uuid, to_search_term};
 pub(crate) use filter::{TaxiiFilter, VersionFilter};
 
