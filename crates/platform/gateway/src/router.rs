@@ -22,13 +22,15 @@ use crate::auth::{
 };
 use crate::body::drain_unread_request_body;
 use crate::error::{ErrorFormats, HttpError, render_errors};
-use crate::limits::enforce_handler_timeout;
+use crate::limits::{LAZY_WAIT_MAX, enforce_handler_timeout};
 use crate::oidc::TokenVerifier;
 use crate::routes::{self, BuiltInRouteState};
 use crate::{GatewayContext, HubFeature, openapi};
 
-/// Longest time until a response begins.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Longest time that a handler may take.
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(120);
+/// Longest time until a response begins. In a crowd, a download also waits for its turn.
+const RESPONSE_TIMEOUT: Duration = HANDLER_TIMEOUT.saturating_add(LAZY_WAIT_MAX);
 
 /// The OpenAPI description of the built-in routes and those of `gateways`.
 pub fn build_openapi_description(gateways: impl IntoIterator<Item = OpenApi>) -> OpenApi {
@@ -64,15 +66,18 @@ pub fn build_api_router(
     let scopes = RouteScopes::from_openapi(&description);
     let authenticator = Authenticator::new(accounts.clone(), tokens, hub.clone(), scopes, errors.clone());
 
+    let handler_timeout = from_fn_with_state((HANDLER_TIMEOUT, errors.clone()), enforce_handler_timeout);
+
     // Routes that need no account are limited by the client's address.
     let anonymous = public
         .into_iter()
         .fold(Router::new(), Router::merge)
+        .layer(handler_timeout.clone())
         .layer(from_fn_with_state(Arc::new(AnonymousLimits::new()), limit_anonymous_requests))
         .layer(from_fn_with_state(errors.clone(), render_errors));
 
     // Everything else needs an account, even a route that does not exist. The layer added last runs first, so
-    // authentication precedes the other two.
+    // authentication precedes the others.
     let state = Arc::new(BuiltInRouteState::new(context, gateways.to_vec(), &description));
     let authenticated = protected
         .into_iter()
@@ -81,6 +86,7 @@ pub fn build_api_router(
         .method_not_allowed_fallback(handle_unknown_route)
         .layer(from_fn_with_state(errors.clone(), render_errors))
         .layer(from_fn_with_state(access.clone(), routes::flag_or_fail_incomplete_response))
+        .layer(handler_timeout)
         .layer(from_fn_with_state(Arc::new(authenticator), authenticate_serve_and_log));
 
     // Callers without an account may not keep their connection open. A layer only wraps the routes added before it,

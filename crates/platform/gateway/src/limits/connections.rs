@@ -21,7 +21,8 @@ use tower_http::add_extension::AddExtension;
 
 use super::proxies::TrustedProxies;
 
-const CONNECTIONS_MAX: usize = 1_024;
+/// A thousand constituents may fetch their block lists in the same minute, and must leave room for all other clients.
+const CONNECTIONS_MAX: usize = 2_048;
 /// The connection limit per site (IPv4 /24 or IPv6 /48), as a multiple of the limit per address.
 const SITE_FACTOR: usize = 4;
 

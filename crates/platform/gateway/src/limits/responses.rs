@@ -30,7 +30,7 @@ const UNREAD_BYTES_MAX: usize = 512 << 20;
 /// For bodies that are rendered as the client reads them. They wait for room.
 const LAZY_BYTES_MAX: usize = 256 << 20;
 const LAZY_BYTES_PER_ORGANISATION: usize = 64 << 20;
-const LAZY_WAIT_MAX: Duration = Duration::from_secs(600);
+pub(crate) const LAZY_WAIT_MAX: Duration = Duration::from_secs(600);
 /// Maximum number of unread bytes per organisation: enough for three of the largest responses.
 const UNREAD_BYTES_PER_ORGANISATION: usize = 192 << 20;
 /// Clients that read more slowly are disconnected.
