@@ -75,10 +75,15 @@ fn is_sentence(text: &str) -> bool {
     text.trim_end().ends_with(['.', '!', '?']) && text.split_whitespace().nth(UNKNOWN_HEADER_WORDS_MAX).is_some()
 }
 
+/// A header may mention a path after a name, as in `Folder (C:\Temp)`, so only the start counts.
+fn starts_with_windows_path(text: &str) -> bool {
+    let text = text.trim_start_matches(['`', '"', '\'']);
+    text.get(1..3) == Some(":\\") || text.starts_with("\\\\") || (text.starts_with('%') && text.contains("%\\"))
+}
+
 /// Whether a cell of `line` can be a column's name. It must not be a value, although `source.ip` looks like one.
 fn can_be_column_name(text: &str, line: &str) -> bool {
-    let is_windows_path = text.contains(":\\") || text.contains("%\\") || text.starts_with("\\\\");
-    if text.len() > HEADER_BYTES_MAX || is_windows_path {
+    if text.len() > HEADER_BYTES_MAX || starts_with_windows_path(text) {
         return false;
     }
     if cell::parse_leading_values(text, TypeHint::Any).entries.is_empty()

@@ -59,6 +59,12 @@ fn an_annotated_windows_path_is_no_table_header() {
 }
 
 #[test]
+fn a_header_that_mentions_a_windows_path_keeps_its_label_column() {
+    let found = event("value,tlp,Folder (C:\\Temp)\na.example,red,one\nb.example,red,two\n");
+    assert!(found.contains("tlp:red"), "{found}");
+}
+
+#[test]
 fn other_prose_is_reported_legibly() {
     let lines = [
         "Merci de garder ces éléments pour vous.",
