@@ -239,13 +239,12 @@ async fn show_policy(State(operations): Operations, viewer: Viewer, mut form: Fo
     let hubs = list_recipient_options(hub, hub.membership().roster.hubs().iter());
     let recipient = form.optional_text("recipient").or_else(|| hubs.first().map(|(domain, _)| domain.clone()));
 
-    // Both calls block, so they run on another thread. The preview keeps its own result, so that the rules can be
-    // shown even if it fails.
     let mut policy = block_in_place(|| operations.policies.load_active_policy())?;
 
     // National rules come first, because this hub's staff wrote them.
     policy.rules.sort_by_cached_key(|rule| (std::cmp::Reverse(rule.layer), rule.clause.is_none(), rule.clause.clone()));
 
+    // The rules are shown even if the preview fails.
     let previews =
         recipient.map_or(Ok(Vec::new()), |domain| block_in_place(|| operations.policies.preview_releases(&domain)));
     let previews = match previews {
@@ -295,7 +294,6 @@ async fn show_log(State(operations): Operations, viewer: Viewer, mut form: FormF
     let origin = origin.as_deref();
     let before = form.text("before").parse().ok();
 
-    // The store blocks, so read everything in one call on another thread.
     let confirmation = block_in_place(|| operations.logs.load_confirmation_status(origin))?.explain_status();
     let (log, leaves) = block_in_place(|| operations.logs.list_leaves(origin, before, LEAVES))?;
 

@@ -107,7 +107,7 @@ pub(super) fn new_account_admin(viewer: &Viewer) -> AccountAdmin {
     AccountAdmin::new(viewer.context().accounts.clone(), viewer.context().hub.clone())
 }
 
-/// Runs a change on a blocking thread. On invalid input, adds the error to the form and returns `None`.
+/// Runs a change, which may block. On invalid input, adds the error to the form and returns `None`.
 pub(super) fn apply_change_collecting_form_errors<T>(
     viewer: &Viewer,
     form: &mut FormFields,

@@ -393,7 +393,7 @@ fn run_confirmed_import(pending: &PendingImports, viewer: &Viewer, mut form: For
         PageError::bad_request("This dry run was already confirmed, or has expired.").with_hint("Check the file again.")
     })?;
 
-    // Store the keys from the blocking thread, which keeps running if the browser disconnects.
+    // Nothing is awaited between the import and the storing of its keys, so a browser that disconnects loses none.
     let apply = |admin: &AccountAdmin| {
         // Check again, because accounts may have changed since the dry run.
         dry_run_and_authorise_import(admin, viewer, &file, &options)?;
