@@ -318,6 +318,7 @@ impl DecodedFileWalker<'_, '_> {
         }
 
         // In a PDF or a mail, a label such as TLP:RED may cover more than the lines below it.
+        // A PDF draws its page headers and footers anywhere, and a mail may speak of its attachments anywhere.
         let is_mail = document.kind == ListFileKind::Mail;
         let is_alone = document.children.is_empty() && document.name.is_empty();
         if document.kind == ListFileKind::Pdf || (is_mail && !is_alone) {
