@@ -153,7 +153,13 @@ impl StixReadSession<'_> {
 
     fn fill_page_from_slots(&mut self, slots: &[TimelineSlot], search: &mut PageBuilder<'_>) -> Result<(), StoreError> {
         for (number, slot) in slots.iter().enumerate() {
-            let Some(holder) = self.find_candidate_document(*slot, search.filter)? else { continue };
+            // A page that is out of time ends after the next visible document: its cursor must not name a hidden one.
+            let holder = if search.began.elapsed() > PAGE_TIME_MAX {
+                self.find_visible_document(*slot)?
+            } else {
+                self.find_candidate_document(*slot, search.filter)?
+            };
+            let Some(holder) = holder else { continue };
             self.fill_page_from_document(&holder, search)?;
             if search.page.next.is_some() {
                 return self.plan_prefetch(slots.get(number + 1..).unwrap_or_default(), search);
