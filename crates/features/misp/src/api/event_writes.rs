@@ -62,6 +62,8 @@ pub(super) async fn add_event(State(api): Api, upload: Upload) -> Result<Respons
 
     let pending = api.run_as_caller(&writer, work).await?;
     let saved = save_submit_or_publish(&api, &writer, pending).await?;
+    // The response may have to wait for its turn, and must not hold up other uploads meanwhile.
+    _permit = None;
     respond_with_saved_event(&api, &writer, saved, is_brief).await
 }
 
@@ -185,6 +187,8 @@ pub(super) async fn edit_event(State(api): Api, mut upload: Upload) -> Result<Re
     };
     let pending = api.run_as_caller(&upload.writer, merge).await?;
     let saved = save_submit_or_publish(&api, &upload.writer, pending).await?;
+    // The response may have to wait for its turn, and must not hold up other uploads meanwhile.
+    upload._permit = None;
     respond_with_saved_event(&api, &upload.writer, saved, upload.is_brief).await
 }
 
