@@ -351,8 +351,9 @@ pub(super) async fn look_up_values(State(api): Api, caller: Caller, body: Body) 
         let mut found = Map::new();
         for value in values {
             let matches = Vec::from_iter(guard.warning_lists().find_untyped(&value).into_iter().map(|hit| {
-json!({ "id": number_of_name(&hit.list.name).to_string(), "name": hit.list.name, "matched": hit.entry })
-}));
+                let id = number_of_name(&hit.list.name).to_string();
+                json!({ "id": id, "name": hit.list.name, "matched": hit.entry })
+            }));
             if !matches.is_empty() {
                 found.insert(value, matches.into());
             }

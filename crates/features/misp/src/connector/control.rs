@@ -313,16 +313,17 @@ impl MispConnector {
 
         self.handle.set_backlog(waiting + state.left_out as u64);
         self.handle.set_item_problem(match (state.left_out, failed) {
-(0, 0) => None,
-(0, _) => Some(Problem::hinted(
-format!("{failed} {} could not be transferred", if failed == 1 { "event" } else { "events" }),
-format!("`cresset connector misp status {}` says why", self.name()),
-)),
-(left_out, _) => Some(Problem::hinted(
-format!("no room for {left_out} of the listed events: a connector tracks about 500,000"),
-"limit the events that the server lists for this connector, and fetch the others with a second connector",
-)),
-});
+            (0, 0) => None,
+            (0, _) => Some(Problem::hinted(
+                format!("{failed} {} could not be transferred", if failed == 1 { "event" } else { "events" }),
+                format!("`cresset connector misp status {}` says why", self.name()),
+            )),
+            (left_out, _) => Some(Problem::hinted(
+                format!("no room for {left_out} of the listed events: a connector tracks about 500,000"),
+                "limit the events that the server lists for this connector, and fetch the others with a second \
+                 connector",
+            )),
+        });
     }
 }
 

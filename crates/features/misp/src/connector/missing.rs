@@ -196,8 +196,9 @@ impl MispConnector {
             let message =
                 format!("event {event} was not published for `{}`, or is still shared by that server", self.name());
             return Err(ServiceError::not_found_with_message(message).with_hint(
-"`cresset connector misp status` lists the events that can be withdrawn; change any other event where it was published",
-));
+                "`cresset connector misp status` lists the events that can be withdrawn; change any other event where \
+                 it was published",
+            ));
         };
 
         // Lock the event against edits. `version` is the one now published, and `last_version` its empty successor.

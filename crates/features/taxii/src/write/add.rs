@@ -146,9 +146,9 @@ impl TaxiiWriter {
             let cause = if !destroyed.is_empty() && destroyed.contains(&hash_stix_version(object.json)) {
                 DESTROYED.to_owned()
             } else if let Some(screening) = &mut screening
-// An invalid object fails later, with its own message.
-&& let Ok(part) = StixFormat.parse(object.json.as_bytes())
-&& let Some(cause) = screening.find_part_suppression_cause(&part)?
+                // An invalid object fails later, with its own message.
+                && let Ok(part) = StixFormat.parse(object.json.as_bytes())
+                && let Some(cause) = screening.find_part_suppression_cause(&part)?
             {
                 cause.format_with_remedy()
             } else {
