@@ -190,8 +190,10 @@ impl<'s> Bundle<'s> {
             }
         }
 
-        // A bundle file that the manifest omits would escape the audit.
-        match present_paths.iter().find(|path| bundle.is_omitted_from_manifest(path)) {
+        // A bundle file that the manifest omits would escape the audit. Both lists are sorted.
+        let mut listed = bundle.manifest.files.iter().peekable();
+        let mut unlisted = present_paths.iter().filter(|path| listed.next_if(|file| file.path == **path).is_none());
+        match unlisted.find(|path| bundle.is_in_layout(path)) {
             Some(path) => Err(BundleReadError::Surplus(path.clone())),
             None => Ok(bundle),
         }
@@ -206,11 +208,11 @@ impl<'s> Bundle<'s> {
         }
     }
 
-    /// Whether `path` belongs to the bundle layout but is missing from the manifest. Other unlisted files are harmless.
-    fn is_omitted_from_manifest(&self, path: &str) -> bool {
+    /// Whether the manifest must list `path`. Other files are harmless.
+    fn is_in_layout(&self, path: &str) -> bool {
         let log = path.strip_prefix("logs/").and_then(|rest| rest.strip_suffix("/checkpoint"));
         let is_of_a_log = log.is_some_and(|id| LogId::from_hex(id).is_ok());
-        self.manifest.file(path).is_none() && (is_of_a_log || self.size_limit(path).is_some())
+        is_of_a_log || self.size_limit(path).is_some()
     }
 
     /// Returns the exporting hub's logs, if the bundle proves them. The manifest's `own` flag is only a claim. The proof is the

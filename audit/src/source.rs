@@ -5,7 +5,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -212,6 +212,8 @@ const ENTRIES_MAX: usize = 2 * BUNDLE_FILES_MAX;
 const NAME_BYTES_MAX: usize = 512;
 /// Maximum size of an entry's headers, including long names and extended attributes. The tar library buffers them.
 const HEADER_BYTES_MAX: usize = 64 << 10;
+/// Most files are small, so one read brings many headers.
+const LISTING_BUFFER_BYTES: usize = 32 << 10;
 
 /// A bundle in an uncompressed tar file.
 #[derive(Debug)]
@@ -286,6 +288,7 @@ fn list_regular_files(file: &File) -> Result<Vec<BundleArchiveEntry>, ArchiveErr
 
     // The tar library buffers headers in memory, so limit how much it may read for each entry.
     let budget = Cell::new(HEADER_BYTES_MAX);
+    let file = BufReader::with_capacity(LISTING_BUFFER_BYTES, file);
     let mut archive = tar::Archive::new(BudgetedFileReader { file, position: 0, budget: &budget });
 
     let mut members = Vec::new();
@@ -346,16 +349,16 @@ impl BundleSource for TarBundle {
     }
 }
 
-/// Fails once more bytes are read than the budget allows. Seeking is free, and makes no system call.
+/// Fails once more bytes are read than the budget allows. Seeking is free, and keeps the buffer.
 struct BudgetedFileReader<'b> {
-    file: &'b File,
+    file: BufReader<&'b File>,
     position: u64,
     budget: &'b Cell<usize>,
 }
 
 impl Read for BudgetedFileReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.file.read_at(buffer, self.position)?;
+        let read = self.file.read(buffer)?;
         self.position += read as u64;
         self.budget.set(self.budget.get().checked_sub(read).ok_or(io::ErrorKind::InvalidData)?);
         Ok(read)
@@ -365,7 +368,8 @@ impl Read for BudgetedFileReader<'_> {
 impl Seek for BudgetedFileReader<'_> {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
         let SeekFrom::Current(offset) = position else { return Err(io::ErrorKind::Unsupported.into()) };
-        self.position = self.position.checked_add_signed(offset).ok_or(io::ErrorKind::InvalidData)?;
+        self.file.seek_relative(offset)?;
+        self.position = self.position.saturating_add_signed(offset);
         Ok(self.position)
     }
 }
