@@ -6,7 +6,7 @@ mod tests;
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Request, State};
@@ -267,8 +267,7 @@ struct CountWatcher {
     alert_changes: watch::Receiver<()>,
     last_sent: Option<WorkCount>,
     /// How many saved searches had new hits when they last ran.
-    searches_with_hits: usize,
-    searched_at: Option<Instant>,
+    searches_with_hits: watch::Receiver<usize>,
 }
 
 async fn stream_counts(
@@ -277,8 +276,10 @@ async fn stream_counts(
 ) -> impl IntoResponse {
     let mut alert_changes = alerts.subscribe();
     alert_changes.mark_changed();
-    let watcher =
-        CountWatcher { queue, viewer, alert_changes, last_sent: None, searches_with_hits: 0, searched_at: None };
+    let (hits_sender, searches_with_hits) = watch::channel(0);
+    tokio::spawn(run_saved_searches(viewer.clone(), hits_sender));
+
+    let watcher = CountWatcher { queue, viewer, alert_changes, last_sent: None, searches_with_hits };
     let events = futures::stream::unfold((watcher, closing), |(mut watcher, closing)| async move {
         let count = closing.run_until_cancelled(watcher.wait_for_changed_count()).await??;
         let event = Event::default().event("alerts").retry(RETRY).json_data(CountEvent::from(count)).ok()?;
@@ -286,6 +287,20 @@ async fn stream_counts(
     });
     // The header disables nginx's response buffering.
     ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default()))
+}
+
+/// Counts the saved searches with new hits until the stream ends. It has its own task, so that no alert waits for it.
+async fn run_saved_searches(first_viewer: Viewer, count: watch::Sender<usize>) {
+    while let Ok(Some(viewer)) = first_viewer.reload().await {
+        let saved = SavedSearches::new(viewer.context());
+        if let Ok(found) = viewer.read(move |reader| Ok(saved.count_with_new_hits(reader).unwrap_or_default())).await {
+            count.send_replace(found);
+        }
+
+        if tokio::time::timeout(SEARCH_PERIOD, count.closed()).await.is_ok() {
+            return;
+        }
+    }
 }
 
 impl CountWatcher {
@@ -307,17 +322,9 @@ impl CountWatcher {
     }
 
     /// Counts the viewer's work. A saved search with new hits counts as one item.
-    fn count(&mut self) -> Option<WorkCount> {
-        self.queue.read_as(self.viewer.account.principal(), |reader| {
-            if self.searched_at.is_none_or(|time| time.elapsed() >= SEARCH_PERIOD) {
-                // A failure here must not hide the count of alerts.
-                let saved = SavedSearches::new(self.viewer.context());
-                self.searches_with_hits = saved.count_with_new_hits(reader).unwrap_or_default();
-                self.searched_at = Some(Instant::now());
-            }
-            let work = self.queue.count(reader).ok()?;
-            Some(WorkCount { open: work.open + self.searches_with_hits, ..work })
-        })
+    fn count(&self) -> Option<WorkCount> {
+        let work = self.queue.read_as(self.viewer.account.principal(), |reader| self.queue.count(reader)).ok()?;
+        Some(WorkCount { open: work.open + *self.searches_with_hits.borrow(), ..work })
     }
 }
 
